@@ -335,7 +335,7 @@ impl PublishTarget {
     /// Whether the first tries of a function in this process keep failing. Unlike a webhook's timeouts, its own
     /// never open the breaker that would release the waiting lanes.
     pub(super) fn is_crowded_by_calls(&self) -> bool {
-        self.policy.attribution.owns_timeouts && lock(&self.state).attribution.prefers_untried(false, Instant::now())
+        self.policy.is_in_process() && lock(&self.state).attribution.prefers_untried(false, Instant::now())
     }
 
     /// Notes whether the claimer has more to claim for it.
@@ -422,7 +422,8 @@ impl PublishTarget {
         }
 
         let Some(limit) = &mut state.limit else { return };
-        start.met_overload = limit.request_ends(start.started, RequestEnding::of(outcomes, replies), now);
+        let ending = RequestEnding::of(outcomes, replies, self.policy.is_in_process());
+        start.met_overload = limit.request_ends(start.started, ending, now);
         if let Some(cause) = limit.take_decrease() {
             self.record_decrease(&mut state, cause, now);
         }

@@ -90,14 +90,16 @@ pub(super) enum RequestEnding {
     Refused,
     /// A 503 with which a package reports that its pool is exhausted.
     NoConnection,
-    /// Another error of the handler or a gateway. If it was overdue, it may stand for a timeout of theirs.
+    /// Another error that may stand for a timeout of the handler, its pool or a gateway, if it was overdue.
     Failed,
     /// It says nothing about the handler's capacity.
     Other,
 }
 
 impl RequestEnding {
-    pub(super) fn of(outcomes: &[Outcome], replies: &[Reply]) -> Self {
+    /// A function in this process has no gateway, and its wait for a pool is an outage. So with
+    /// `is_in_process`, its own error is no sign of overload, however long it took.
+    pub(super) fn of(outcomes: &[Outcome], replies: &[Reply], is_in_process: bool) -> Self {
         let mut tried = outcomes.iter().filter(|outcome| **outcome != Outcome::Untried);
         if outcomes.iter().any(|outcome| matches!(outcome, Outcome::TimedOut { .. })) {
             return Self::TimedOut;
@@ -110,6 +112,7 @@ impl RequestEnding {
             _ if replies.first() == Some(&Reply::ServiceUnavailable) => Self::Refused,
             _ if replies.first() == Some(&Reply::NoConnection) => Self::NoConnection,
             Some(Outcome::Unavailable { trouble: Trouble::Throttled, .. }) => Self::Other,
+            Some(Outcome::Backoff { .. }) if is_in_process => Self::Other,
             Some(Outcome::Backoff { .. } | Outcome::Unavailable { .. }) => Self::Failed,
             _ => Self::Other,
         }

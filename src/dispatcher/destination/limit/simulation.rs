@@ -350,5 +350,5 @@ fn neither_a_queue_nor_timeouts_lower_the_limit_below_its_minimum() {
 #[test]
 fn a_batch_that_ends_with_a_failure_is_measured_too() {
     let outcomes = [Outcome::published(), Outcome::Backoff { error: String::new() }, Outcome::Untried];
-    assert_eq!(RequestEnding::of(&outcomes, &[Reply::None; 3]), RequestEnding::Applied(2));
+    assert_eq!(RequestEnding::of(&outcomes, &[Reply::None; 3], false), RequestEnding::Applied(2));
 }
