@@ -263,6 +263,10 @@ impl<F> Handler<F> {
                 return Ok(());
             };
 
+            // sqlx no longer knows whether a transaction is open there, so the connection is closed.
+            if error.is_transaction_ended() {
+                return Err(error.into_outcome(false));
+            }
             if !error.is_read_only_in(APPLY_FAILED) {
                 // The ping also sends the rollback.
                 let is_connected = checkout.connection.ping().await.is_ok();

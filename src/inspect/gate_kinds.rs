@@ -8,6 +8,7 @@ use crate::inbox::effects::Effect;
 use crate::message::MessageId;
 use crate::model::crash;
 use crate::model::gate_kind::GateKind;
+use crate::model::reply::TRANSACTION_ENDED;
 use crate::store::{Store, StoreError, failed};
 
 /// Messages per statement, so that each is short.
@@ -45,11 +46,14 @@ pub(crate) async fn gate_kinds(store: &Store, ids: &[MessageId]) -> Result<GateK
         for row in rows {
             let mut kinds =
                 GateKind::stored_with(row.lease_version, row.error_code.as_deref(), row.last_error.as_deref());
+            let error = row.last_error.as_deref().unwrap_or_default();
+
             // The records decide this, as they do for a retry. They also cover what older dispatchers gated.
             match effects.get(&row.id) {
                 Some(Effect::Refused) => kinds.push(GateKind::RefusedButRecorded),
                 Some(Effect::Unapplied) => kinds.push(GateKind::NotApplied),
-                _ if row.last_error.as_deref() == Some(crash::CRASHED) => kinds.push(GateKind::Crashed),
+                _ if error.starts_with(TRANSACTION_ENDED) => kinds.push(GateKind::TransactionEnded),
+                _ if error == crash::CRASHED => kinds.push(GateKind::Crashed),
                 _ if kinds.is_empty() => kinds.push(GateKind::Failed),
                 _ => {}
             }

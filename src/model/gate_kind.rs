@@ -15,6 +15,7 @@ pub(crate) enum GateKind {
     LateArrival,
     RefusedButRecorded,
     NotApplied,
+    TransactionEnded,
     InvalidContent,
     InvalidTime,
     EscapedContent,
@@ -109,6 +110,18 @@ const NOT_APPLIED: Guidance = Guidance {
     skip: "A skip applies nothing, so the effect is lost if it is missing.",
 };
 
+const TRANSACTION_ENDED: Guidance = Guidance {
+    code: "TransactionEnded",
+    guards_promise: true,
+    meaning: "A Rust function's transaction was rolled back while the function was running. Its earlier writes are \
+              gone, and some of its later writes may have committed without a record.",
+    check: "Look in your data for each of the function's writes and messages. Remove its `ROLLBACK`, and never \
+            cancel `tx.begin()`, as a timeout around it does.",
+    retry: "A retry calls the function again, which repeats any write that has committed.",
+    replace: "A replacement calls the function again, which repeats any write that has committed.",
+    skip: "A skip applies nothing, so any write that is missing is lost.",
+};
+
 const INVALID_CONTENT: Guidance = Guidance {
     code: "InvalidContent",
     guards_promise: false,
@@ -166,13 +179,14 @@ const FAILED: Guidance = Guidance {
 const NEVER_DELIVERED: &str = "A skip never delivers the message, and lets its aggregate continue.";
 
 impl GateKind {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::ChangedReplay,
         Self::ConflictingId,
         Self::PossibleDuplicate,
         Self::LateArrival,
         Self::RefusedButRecorded,
         Self::NotApplied,
+        Self::TransactionEnded,
         Self::InvalidContent,
         Self::InvalidTime,
         Self::EscapedContent,
@@ -188,6 +202,7 @@ impl GateKind {
             Self::LateArrival => &LATE_ARRIVAL,
             Self::RefusedButRecorded => &REFUSED_BUT_RECORDED,
             Self::NotApplied => &NOT_APPLIED,
+            Self::TransactionEnded => &TRANSACTION_ENDED,
             Self::InvalidContent => &INVALID_CONTENT,
             Self::InvalidTime => &INVALID_TIME,
             Self::EscapedContent => &ESCAPED_CONTENT,

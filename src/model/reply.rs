@@ -8,6 +8,10 @@ pub(crate) const NOT_READY: &str = "the handler is not ready for it";
 /// Starts the reason of a [`Reply::InvalidPayload`].
 pub(crate) const INVALID_PAYLOAD: &str = "InvalidPayload";
 
+/// Starts the error of a gate of that kind. Any other error of a handler starts with its own summary or status.
+pub(crate) const TRANSACTION_ENDED: &str = "TransactionEnded: the transaction ended before its commit, so some \
+    of the function's writes may have committed without the event's record";
+
 /// Follows the status of a [`Reply::Pause`].
 pub(crate) const WITH_RETRY_AFTER: &str = " with Retry-After";
 

@@ -88,7 +88,7 @@ async fn a_message_takes_effect_once_whatever_failed_before() {
             ("wait", "defer", "not ready for it; response: no customer", 0),
             ("panic", "backoff", "panicked; response: a bug", 0),
             ("swallow", "backoff", "ignored an SQL error", 0),
-            ("rollback", "backoff", "ended the transaction", 0),
+            ("rollback", "permanent", "TransactionEnded", 0),
             ("deferred", "backoff", "COMMIT failed", 0),
             ("disconnect", "unavailable", "database is unavailable", 0),
             ("ok", "published", "", 1),

@@ -3,6 +3,7 @@
 mod batches;
 mod crashes;
 mod embedded;
+mod failures;
 mod file;
 mod fixture;
 mod functions;

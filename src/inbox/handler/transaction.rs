@@ -1,21 +1,27 @@
 //! The transaction of one message: its record, the function, a check, and the commit.
 //!
+//! The check also follows a function that has failed. If its transaction has ended, its later statements
+//! have committed by themselves, so the failure must not be retried.
+//!
 //! The dispatcher does not read the record of a transaction that this module has committed.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
+use sqlx::error::DatabaseError;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection, PgTransaction};
 
 use super::error::HandlerError;
 use super::{Event, TransactionFn};
 use crate::model::reply::Reply;
 
+const INVALID_TEXT_REPRESENTATION: &str = "22P02";
 const IN_FAILED_TRANSACTION: &str = "25P02";
 
-/// The error of `check.sql` quotes this text, in any language of the server.
-const ENDED: &str = "a handler must not end its transaction: remove its COMMIT or ROLLBACK";
+/// The error of `check.sql` quotes one of these texts, in any language of the server.
+const COMMITTED: &str = "a handler must not end its transaction: remove its COMMIT";
+const ROLLED_BACK: &str = "the transaction was rolled back";
 
 /// The summary of an error that occurred before the function was called.
 pub(super) const APPLY_FAILED: &str = "outbox_apply failed";
@@ -37,7 +43,10 @@ impl Applier {
     pub(crate) fn new(quoted_schema: &str) -> Self {
         Self {
             apply: without_header(include_str!("sql/apply.sql")).replace("{schema}", quoted_schema).into(),
-            check: without_header(include_str!("sql/check.sql")).replace("{ended}", ENDED).into(),
+            check: without_header(include_str!("sql/check.sql"))
+                .replace("{committed}", COMMITTED)
+                .replace("{rolled_back}", ROLLED_BACK)
+                .into(),
         }
     }
 
@@ -57,7 +66,11 @@ impl Applier {
 
         if is_new {
             let call = AssertUnwindSafe(async { function(event, tx).await });
-            call.catch_unwind().await.map_err(|panic| HandlerError::panicked(&*panic))??;
+            let returned = call.catch_unwind().await.unwrap_or_else(|panic| Err(HandlerError::panicked(&*panic)));
+            if let Err(error) = returned {
+                let has_ended = self.check(tx, transaction_id).await.is_err_and(|check| quotes(&check, ROLLED_BACK));
+                return Err(if has_ended { HandlerError::transaction_ended(Some(error)) } else { error });
+            }
         }
 
         // The record of a duplicate may be that of a request which then failed.
@@ -66,9 +79,7 @@ impl Applier {
 
     /// Checks and commits. A COMMIT alone reports success for an aborted transaction, and outside of one.
     pub(crate) async fn commit(&self, mut tx: PgTransaction<'_>, message: Uncommitted) -> Result<Reply, HandlerError> {
-        let check = sqlx::query(AssertSqlSafe(Arc::clone(&self.check))).bind(message.transaction_id);
-        check.execute(&mut *tx).await.map_err(not_committed)?;
-
+        self.check(&mut tx, message.transaction_id).await.map_err(not_committed)?;
         tx.commit().await.map_err(not_committed)?;
         Ok(message.reply)
     }
@@ -83,6 +94,11 @@ impl Applier {
         let check = self.check.replace("$1", &message.transaction_id.to_string());
         tx.execute(AssertSqlSafe(format!("{check}; COMMIT; BEGIN"))).await.map_err(not_committed)?;
         Ok(message.reply)
+    }
+
+    async fn check(&self, connection: &mut PgConnection, transaction_id: i64) -> sqlx::Result<()> {
+        let check = sqlx::query(AssertSqlSafe(Arc::clone(&self.check))).bind(transaction_id);
+        check.execute(connection).await.map(drop)
     }
 }
 
@@ -105,7 +121,15 @@ fn not_committed(error: sqlx::Error) -> HandlerError {
         Some(cause) if cause.code().as_deref() == Some(IN_FAILED_TRANSACTION) => {
             HandlerError::of("the function ignored an SQL error: return it, or use a savepoint")(error)
         }
-        Some(cause) if cause.message().contains(ENDED) => HandlerError::of("the function ended the transaction")(ENDED),
+        _ if quotes(&error, ROLLED_BACK) => HandlerError::transaction_ended(None),
+        // The record is committed too, so the dispatcher's comparison makes this a gate.
+        _ if quotes(&error, COMMITTED) => HandlerError::of("the function ended the transaction")(COMMITTED),
         _ => HandlerError::of("COMMIT failed")(error),
     }
+}
+
+/// Whether this is the error of `check.sql` with that text.
+fn quotes(error: &sqlx::Error, text: &str) -> bool {
+    let is_failed_cast = |cause: &&dyn DatabaseError| cause.code().as_deref() == Some(INVALID_TEXT_REPRESENTATION);
+    error.as_database_error().filter(is_failed_cast).is_some_and(|cause| cause.message().contains(text))
 }
