@@ -20,6 +20,9 @@ const LOG_GATED: &str = "ordered_outbox::receiver::pipeline";
 /// How long a queue hides a received message by default.
 pub(crate) const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The step that uses the database. Every other step is a request to the broker.
+pub(crate) const STORE_STEP: &str = "store";
+
 const BACKOFF: Backoff = Backoff { base: Duration::from_millis(100), cap: Duration::from_secs(5) };
 
 /// A failed request.
@@ -62,18 +65,25 @@ impl Pause {
         if self.is_drain && !error.is_transient {
             return Err(ReceiverError::Blocked(error.text));
         }
+
         let retries = self.failing.map_or(0, |(_, retries)| retries.saturating_add(1));
         if self.failing.replace((step, retries)).is_none() {
             metrics::receivers_paused().increment(1);
         }
         repeated!(target: LOG, self.logged, warn, step, error = error.text, "receiving is paused; retrying");
-        self.pulse.report(Some(if error.is_transient { Obstacle::Outage } else { Obstacle::Rejected(error.text) }));
+
+        let obstacle = if error.is_transient { Obstacle::Outage } else { Obstacle::Rejected(error.text) };
+        if step == STORE_STEP {
+            self.pulse.report(Some(obstacle));
+        } else {
+            self.pulse.report_of_broker(obstacle);
+        }
         Ok(retries)
     }
 
     pub(crate) async fn after_store(&mut self, error: StoreError) -> Result<bool, ReceiverError> {
         let is_transient = matches!(Obstacle::from(&error), Obstacle::Outage);
-        self.after("store", InboundError { text: error.to_string(), is_transient }).await
+        self.after(STORE_STEP, InboundError { text: error.to_string(), is_transient }).await
     }
 
     /// Ends the pause if this step caused it.

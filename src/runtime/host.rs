@@ -5,6 +5,7 @@
 //! | a database that cannot be used | waits for it | fails |
 //! | an [advisory](Host::advisory) problem | does not start | warns |
 //! | a destination that has never responded | is not ready | stays ready, since that also gates its API |
+//! | a queue that it cannot read | is not ready | stays ready, for the same reason |
 //! | a remedy | names an option | names a method, where a start can fail |
 
 use std::collections::BTreeSet;

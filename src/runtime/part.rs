@@ -96,7 +96,11 @@ impl Part {
         };
         let dispatcher =
             if has_clients { Some(Box::new(dispatcher(&setup, &connections, config.clone()).await?)) } else { None };
+
         let health = dispatcher.as_deref().map(Dispatcher::health).unwrap_or_default();
+        if setup.host.service().is_some() {
+            health.ignore_brokers();
+        }
 
         let receivers = match &setup.inflow {
             Some(inflow) => Box::pin(receivers::open(inflow, &opened)).await.map_err(bad_usage)?,

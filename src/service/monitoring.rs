@@ -63,8 +63,8 @@ impl Service {
     /// the service that runs. It queries the database, and takes at most 2 s.
     ///
     /// # Errors
-    /// Why the service is not ready: it is starting or stopping, or cannot use its database or read
-    /// its queue. The text is safe to show without authentication.
+    /// Why the service is not ready: it is starting or stopping, or cannot use its database. A queue
+    /// or topic that fails is no such reason. The text is safe to show without authentication.
     pub async fn readiness(&self) -> Result<(), String> {
         self.probes.readiness().await
     }

@@ -20,6 +20,7 @@ pub struct Health {
 struct State {
     is_running: bool,
     stopping_since: Option<Instant>,
+    ignores_brokers: bool,
     loops: Vec<Loop>,
 }
 
@@ -95,6 +96,12 @@ impl Health {
         })
     }
 
+    /// From now on, a broker's failure is no obstacle. That is for a process whose readiness also gates an API,
+    /// which must stay in service while its outbox bridges the outage.
+    pub(crate) fn ignore_brokers(&self) {
+        self.lock().ignores_brokers = true;
+    }
+
     pub(crate) fn begins(&self) {
         self.lock().is_running = true;
     }
@@ -139,6 +146,12 @@ impl Pulse {
             Some((old, since)) if discriminant(old) == discriminant(&new) => (new, *since),
             _ => (new, Instant::now()),
         });
+    }
+
+    /// Records that a broker blocks this loop, unless the process [ignores brokers](Health::ignore_brokers).
+    pub(crate) fn report_of_broker(&self, obstacle: Obstacle) {
+        let ignores_brokers = self.0.health.lock().ignores_brokers;
+        self.report(if ignores_brokers { None } else { Some(obstacle) });
     }
 
     /// Waits for something that has to come back before long: an answer of the database.

@@ -200,7 +200,7 @@ async fn both_probes_fail_if_the_application_ignores_a_failed_start() {
 }
 
 /// Only this configuration leads to the server at `endpoint`, and no request could meet its timeouts.
-fn sdk_config(endpoint: &str) -> SdkConfig {
+pub(crate) fn sdk_config(endpoint: &str) -> SdkConfig {
     let instant = Duration::from_nanos(1);
     SdkConfig::builder()
         .endpoint_url(endpoint)

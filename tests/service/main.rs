@@ -17,6 +17,7 @@ mod pipeline;
 mod pool;
 mod protection;
 mod readers;
+mod readiness;
 mod settings;
 mod starts;
 mod stored_once;

@@ -20,7 +20,7 @@ use super::fault::Fault;
 use super::secrets::Secrets;
 use super::settings::{Cluster, Subscription};
 use crate::inbox::Received;
-use crate::inbox::receiving::{InboundError, Pause, ReceiverError, committed};
+use crate::inbox::receiving::{InboundError, Pause, ReceiverError, STORE_STEP, committed};
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics;
@@ -250,7 +250,7 @@ impl Receiving {
         loop {
             let error = match Handle::current().block_on(statement(&self.receiver)) {
                 Ok(result) => {
-                    self.pause.succeeded("store");
+                    self.pause.succeeded(STORE_STEP);
                     return Ok(result);
                 }
                 Err(error) => error,

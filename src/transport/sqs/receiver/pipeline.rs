@@ -18,7 +18,7 @@ use super::budget::MAX_BYTES;
 use super::drain::Drain;
 use super::queue::{InboundQueue, ReceivedBatch};
 use super::wait::{self, PollWait};
-use crate::inbox::receiving::{InboundError, Pause, ReceiverError, committed};
+use crate::inbox::receiving::{InboundError, Pause, ReceiverError, STORE_STEP, committed};
 use crate::inbox::{Received, is_inbox, receive};
 use crate::store::Store;
 use crate::telemetry::metrics;
@@ -143,10 +143,12 @@ impl ReceivePipeline {
         }
         self.store_all().await?;
 
-        if failure.is_none() && is_idle {
-            // Notices a database outage before the next message does.
+        // Notices that storing fails before the next message does, also while SQS is down.
+        if is_idle {
             self.store(Vec::new()).await?;
+        }
 
+        if is_idle && failure.is_none() {
             match self.is_drain_complete().await {
                 Ok(true) => return Ok(true),
                 Ok(false) => {}
@@ -297,7 +299,7 @@ async fn commit(store: &Store, records: &str, pause: &mut Pause, total: &mut Rec
             return Ok(false);
         }
     };
-    pause.succeeded("store");
+    pause.succeeded(STORE_STEP);
     committed(store, total, received);
     Ok(true)
 }
