@@ -41,6 +41,7 @@ mod replays;
 mod required;
 mod sharing;
 mod sourceless;
+mod stopping;
 mod system;
 mod testing;
 mod unordered;

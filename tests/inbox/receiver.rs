@@ -134,8 +134,7 @@ async fn scripted(inbox: &Inbox, deletes: Vec<Fault>, until: impl AsyncFnOnce(&H
     let running = tokio::spawn(receiver.health(health.clone()).run(stop.clone()));
     until(&health, &|name| operations.lock().unwrap().iter().filter(|seen| seen.starts_with(name)).count()).await;
     stop.cancel();
-    let ended = tokio::time::timeout(Duration::from_secs(4), running).await.expect("a stop does not wait for polls");
-    assert_eq!(ended.unwrap().unwrap().stored, 1);
+    assert_eq!(running.await.unwrap().unwrap().stored, 1);
 }
 
 #[tokio::test]

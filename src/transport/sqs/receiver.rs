@@ -19,6 +19,7 @@ use crate::transport::sqs::SqsError;
 
 mod budget;
 mod drain;
+mod last_polls;
 mod pipeline;
 mod queue;
 mod wait;
@@ -117,7 +118,8 @@ impl Receiver {
         checks
     }
 
-    /// Receives until `stop` is cancelled, then stores and deletes what it has, within 5 s.
+    /// Receives until `stop` is cancelled, then stores and deletes what it has, within 5 s. If messages
+    /// have been arriving, that includes what its open polls return within 3 s.
     ///
     /// Failures are retried. Receiving pauses meanwhile, since each receive counts toward the
     /// queue's `maxReceiveCount`.

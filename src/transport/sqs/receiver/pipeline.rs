@@ -5,17 +5,20 @@
 //!
 //! Order needs no coordination. SQS hands out a group from its oldest undeleted message, and only
 //! stored messages are deleted.
+//!
+//! At a stop, no further poll starts. [`LastPolls`] says how long the open ones are waited for.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::budget::MAX_BYTES;
 use super::drain::Drain;
+use super::last_polls::LastPolls;
 use super::queue::{InboundQueue, ReceivedBatch};
 use super::wait::{self, PollWait};
 use crate::inbox::receiving::{InboundError, Pause, ReceiverError, STORE_STEP, committed};
@@ -29,8 +32,7 @@ const LOG: &str = "ordered_outbox::receiver::pipeline";
 
 /// No further message joins a statement of this size. Connections keep buffers for their largest.
 const STATEMENT_BYTES: usize = 1 << 20;
-/// How long a stop waits for polls. The messages of an abandoned one stay hidden for a while.
-const LAST_POLLS: Duration = Duration::from_millis(250);
+/// How long a stop may take, with its last polls, stores and deletes.
 const GRACE: Duration = Duration::from_secs(5);
 
 static NOT_DELETED: LogRateLimiter = LogRateLimiter::new();
@@ -52,6 +54,7 @@ pub(super) struct ReceivePipeline {
     drain: Option<Drain>,
     wanted_polls: usize,
     wait: PollWait,
+    last_polls: LastPolls,
     polls: JoinSet<PollResult>,
     unstored: VecDeque<ReceivedBatch>,
     deletes: JoinSet<Deletion>,
@@ -74,6 +77,7 @@ impl ReceivePipeline {
             drain,
             wanted_polls: 1,
             wait: PollWait::default(),
+            last_polls: LastPolls::default(),
             polls: JoinSet::new(),
             unstored: VecDeque::new(),
             deletes: JoinSet::new(),
@@ -82,14 +86,17 @@ impl ReceivePipeline {
     }
 
     pub(super) async fn run(mut self, stop: &CancellationToken) -> Result<Received, ReceiverError> {
+        // Both limits count from the stop, even if a slow statement delays `finish`.
+        let stopped_at = OnceLock::new();
         let working = async {
             self.receive(stop).await?;
-            self.finish().await
+            self.finish(*stopped_at.get_or_init(Instant::now)).await
         };
         let grace = async {
             stop.cancelled().await;
-            sleep(GRACE).await;
+            sleep_until(*stopped_at.get_or_init(Instant::now) + GRACE).await;
         };
+
         tokio::select! {
             result = working => result?,
             () = grace => {}
@@ -196,6 +203,7 @@ impl ReceivePipeline {
         self.wait.succeeded();
         self.wanted_polls = after(self.wanted_polls, &batch);
         if !batch.records.is_empty() {
+            self.last_polls.note_arrival(Instant::now());
             self.unstored.push_back(batch);
         }
     }
@@ -272,15 +280,15 @@ impl ReceivePipeline {
         Ok(())
     }
 
-    async fn finish(&mut self) -> Result<(), ReceiverError> {
-        let deadline = Instant::now() + LAST_POLLS;
-        while let Ok(Some(response)) = timeout_at(deadline, self.polls.join_next()).await {
-            if let Ok(batch) = response?.result {
-                self.accept(batch);
-            }
+    /// Stores what the open polls still return, as each responds, and then waits for the deletes.
+    async fn finish(&mut self, stopped_at: Instant) -> Result<(), ReceiverError> {
+        let deadline = self.last_polls.deadline(stopped_at);
+        while let Ok(Some(first)) = timeout_at(deadline, self.polls.join_next()).await {
+            let _not_retried = self.accept_responses(first?)?;
+            self.store_all().await?;
         }
         self.polls.abort_all();
-        self.store_all().await?;
+
         while let Some(deletion) = self.deletes.join_next().await {
             self.deleted(deletion?).await?;
         }
