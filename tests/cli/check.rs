@@ -16,7 +16,7 @@ fn stable(assert: impl FnOnce()) {
     let mut settings = insta::Settings::clone_current();
     settings.add_filter(r"PostgreSQL 1[89]\.\d+", "PostgreSQL 18.X");
     settings.add_filter(r"\d+m?s apart, accurate to \d+ms", "N apart, accurate to N");
-    settings.add_filter(r"room for \d+ replicas", "room for N replicas");
+    settings.add_filter(r"room for \d+ connections", "room for N connections");
     settings.add_filter(r"\b[0-9a-f]{12}\b", "SOURCE");
     settings.bind(|| filtered(assert));
 }
@@ -57,7 +57,7 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
         ok     throughput limit     300 requests per second of up to 10 messages
         ok     encryption           no KMS key is needed
         ok     permission to send   SQS authorized a deliberately invalid test request
-        ok     pool budget          one replica opens up to 5 connections to DATABASE, and keeps 2 when idle; the limits leave room for N replicas
+        ok     pool budget          one replica opens up to 5 connections to DATABASE, and keeps 2 when idle, not counting the pools of your application and its handlers; the limits now have room for N connections
 
         27 checks: 27 ok
         exit 0
@@ -109,7 +109,7 @@ async fn every_problem_is_in_one_report_with_its_remedy() {
         ok       credentials       found by the AWS default chain
         ok       region            us-east-1
         problem  queue             there is no queue URL (AWS.SimpleQueueService.NonExistentQueue): create it, or correct account, region and name in the URL
-        ok       pool budget       one replica opens up to 5 connections to DATABASE, and keeps 2 when idle; the limits leave room for N replicas
+        ok       pool budget       one replica opens up to 5 connections to DATABASE, and keeps 2 when idle, not counting the pools of your application and its handlers; the limits now have room for N connections
 
         19 checks: 12 ok, 2 unknown, 5 problems
         stderr: outbox: 19 checks: 12 ok, 2 unknown, 5 problems: apply the remedies in the report, then check again

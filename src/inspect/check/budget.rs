@@ -1,4 +1,8 @@
 //! Whether PostgreSQL has room for the connections of two replicas, and for the application.
+//!
+//! A replica of a Rust service also has its application's pool, on which its functions run, and any other
+//! handler has a pool too. Their sizes are not visible here. So this can show that two replicas do not fit, but
+//! never how many do.
 
 use tokio::time::Instant;
 
@@ -55,29 +59,31 @@ impl Budget {
     fn judge(self, database: &str, room: i64, has_pooler: bool) -> Check {
         let Self { idle, peak, processes } = self;
         let holder = if processes > 1 { "one replica of each service" } else { "one replica" };
-        let need = format!("{holder} opens up to {peak} connections to {database}, and keeps {idle} when idle");
-
-        let fitting = (room - i64::from(RESERVE)) / i64::from(peak.max(1));
-        if fitting >= i64::from(REPLICAS) && has_pooler {
-            let finding = format!(
-                "{need}; the size of the pooler's session pool is not visible here: {REPLICAS} replicas need {} of it, \
-                 beside the application's connections",
-                peak.saturating_mul(REPLICAS)
-            );
-            return Check::ok(BUDGET, finding);
-        }
-        if fitting >= i64::from(REPLICAS) {
-            return Check::ok(BUDGET, format!("{need}; the limits leave room for {fitting} replicas"));
-        }
-
-        let finding = format!(
-            "{need}; {REPLICAS} replicas can lock out the application, since they need {} and should leave it \
-             {RESERVE}, but the limits have room for {}: raise max_connections or the CONNECTION LIMIT of the \
-             database or the role, lower --database-connections, or use a pooler",
-            peak.saturating_mul(REPLICAS),
-            room.max(0)
+        let need = format!(
+            "{holder} opens up to {peak} connections to {database}, and keeps {idle} when idle, not counting the \
+             pools of your application and its handlers"
         );
-        Check::new(BUDGET, State::Warning, finding)
+        let replicas_peak = peak.saturating_mul(REPLICAS);
+
+        if room < i64::from(replicas_peak) + i64::from(RESERVE) {
+            let finding = format!(
+                "{need}; {REPLICAS} replicas can lock out the application, since they need {replicas_peak} and should \
+                 leave it {RESERVE}, but the limits have room for {}: raise max_connections or the CONNECTION LIMIT \
+                 of the database or the role, lower --database-connections, or use a pooler",
+                room.max(0)
+            );
+            return Check::new(BUDGET, State::Warning, finding);
+        }
+
+        let limit = if has_pooler {
+            format!(
+                "the size of the pooler's session pool is not visible here: {REPLICAS} replicas need {replicas_peak} \
+                 of it, beside those pools"
+            )
+        } else {
+            format!("the limits now have room for {room} connections")
+        };
+        Check::ok(BUDGET, format!("{need}; {limit}"))
     }
 }
 
@@ -129,5 +135,15 @@ mod tests {
     fn two_replicas_must_leave_a_reserve() {
         let budget = Budget { idle: 5, peak: 17, processes: 1 };
         assert_eq!([38, 39].map(|room| budget.judge("bank", room, false).state), [State::Warning, State::Ok]);
+    }
+
+    #[test]
+    fn it_names_what_it_has_not_counted_and_no_number_of_replicas() {
+        let budget = Budget { idle: 2, peak: 6, processes: 1 };
+        assert_eq!(
+            budget.judge("bank", 41, false).finding,
+            "one replica opens up to 6 connections to bank, and keeps 2 when idle, not counting the pools of your \
+             application and its handlers; the limits now have room for 41 connections"
+        );
     }
 }
