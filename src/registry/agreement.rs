@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::identity::identity;
+use super::identity::{ANY_WEBHOOK, identity};
 use super::lease;
 use super::lease::{RouteLease, RouteTable, destination};
 use crate::model::check::{Check, State};
@@ -89,12 +89,21 @@ pub(crate) async fn check_read_queues(store: &Store, urls: &[String]) -> Option<
 /// `None` stands for every aggregate type. Read-only.
 pub async fn check_route_conflicts(store: &Store, routes: Vec<(Option<String>, Destination)>) -> Check {
     const NAME: &str = "route conflicts";
-    match lease::route_leases(store).await {
-        Ok(leases) => match Agreement::new(&table(routes), &leases).conflicts.first() {
-            Some(conflict) => Check::new(NAME, State::Warning, conflict),
-            None => Check::ok(NAME, "no running dispatcher uses another destination"),
-        },
-        Err(error) => Check::new(NAME, State::Unknown, error.to_string()),
+    let leases = match lease::route_leases(store).await {
+        Ok(leases) => leases,
+        Err(error) => return Check::new(NAME, State::Unknown, error.to_string()),
+    };
+
+    let configured = table(routes);
+    if let Some(conflict) = Agreement::new(&configured, &leases).conflicts.first() {
+        return Check::new(NAME, State::Warning, conflict);
+    }
+
+    let has_webhook = configured.values().flatten().any(|to| to == ANY_WEBHOOK);
+    if has_webhook {
+        Check::ok(NAME, "none found, but webhook URLs are not compared: another dispatcher may use a different one")
+    } else {
+        Check::ok(NAME, "no running dispatcher uses another destination")
     }
 }
 

@@ -282,6 +282,18 @@ async fn a_conflict_names_the_other_dispatcher_and_both_destinations() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_check_says_that_it_does_not_compare_webhook_urls() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    let _old = Member::start(&store, "old", &[("order", "webhook:old-handler")]).await;
+
+    let check = check_route_conflicts(&store, vec![(None, Destination::new("webhook:new-handler"))]).await;
+
+    let finding = "none found, but webhook URLs are not compared: another dispatcher may use a different one";
+    assert_eq!((check.state, check.finding.as_str()), (State::Ok, finding));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_source_cannot_change_while_a_dispatcher_runs() {
     let database = Database::new().await;
     let store = database.store().await;
