@@ -64,11 +64,6 @@ fn https() -> SharedHttpClient {
     })
 }
 
-/// The SDK panics without any, as in a container that was built without them.
-pub(crate) fn has_authorities() -> bool {
-    !rustls_native_certs::load_native_certs().certs.is_empty()
-}
-
 /// What the provider of this configuration finds. The SDK's own limit is far beyond anybody's patience; the cause of a failure is not passed on: it can
 /// quote what a credential process printed. The exception is a rejected certificate.
 pub(crate) async fn credentials(config: &SdkConfig) -> Result<Credentials, Option<String>> {

@@ -41,7 +41,7 @@ pub use error::SqsError;
 /// No credentials were found.
 #[doc(hidden)]
 pub async fn identity() -> Result<(aws_sdk_sqs::config::Credentials, Option<String>), SqsError> {
-    connect::check_authorities()?;
+    connect::check_authorities(&AwsConfig::DefaultChain)?;
     let config = AwsConfig::DefaultChain.load(None).await;
     Ok((credentials(&config).await.or(Err(SqsError::NoCredentials))?, config.region().map(ToString::to_string)))
 }

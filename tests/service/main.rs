@@ -1,5 +1,6 @@
 //! The API for Rust services, and a handler in the outbox's own database.
 
+mod aws;
 mod batches;
 mod crashes;
 mod embedded;

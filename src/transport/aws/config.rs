@@ -17,13 +17,17 @@ pub(crate) enum AwsConfig {
     /// The default chain, with this endpoint.
     Endpoint(String),
     /// That of the application in which a service runs.
-    Application(Arc<SdkConfig>),
+    Application {
+        config: Arc<SdkConfig>,
+        /// The application has brought an HTTP client, which may have CA certificates of its own.
+        has_own_http_client: bool,
+    },
 }
 
 /// Omits the configuration, which can hold credentials.
 impl fmt::Debug for AwsConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if matches!(self, Self::Application(_)) { "Application" } else { "DefaultChain" })
+        f.write_str(if matches!(self, Self::Application { .. }) { "Application" } else { "DefaultChain" })
     }
 }
 
@@ -40,7 +44,14 @@ impl AwsConfig {
             .timeout_config(TimeoutConfig::disabled())
             .stalled_stream_protection(StalledStreamProtectionConfig::disabled())
             .http_client(config.http_client().unwrap_or_else(https));
-        Self::Application(Arc::new(own.build()))
+        Self::Application { config: Arc::new(own.build()), has_own_http_client: config.http_client().is_some() }
+    }
+
+    /// Whether our HTTP client is used on a system without CA certificates, such as a container that was built
+    /// without them. The SDK would panic.
+    pub(crate) fn lacks_authorities(&self) -> bool {
+        let uses_system_roots = !matches!(self, Self::Application { has_own_http_client: true, .. });
+        uses_system_roots && rustls_native_certs::load_native_certs().certs.is_empty()
     }
 
     /// If it names no region, the configuration gets `region`, where the messages go. Credentials
@@ -56,7 +67,7 @@ impl AwsConfig {
     /// A configuration like `refused`, whose credentials are read anew from the same origin.
     pub(super) async fn renew(&self, refused: &SdkConfig) -> SdkConfig {
         let mut config = refused.to_builder();
-        if let Self::Application(_) = self {
+        if let Self::Application { .. } = self {
             config.set_identity_cache(Some(IdentityCache::lazy().build()));
         } else {
             let fresh = Self::DefaultChain.load_in(refused.region().cloned()).await;
@@ -66,7 +77,7 @@ impl AwsConfig {
     }
 
     async fn load_in(&self, region: Option<Region>) -> SdkConfig {
-        if let Self::Application(config) = self {
+        if let Self::Application { config, .. } = self {
             return config.to_builder().region(region.or_else(|| config.region().cloned())).build();
         }
 

@@ -14,7 +14,7 @@ use crate::transport::sqs::connect::check_authorities;
 
 /// Signs with the credentials of the AWS default chain.
 pub(super) async fn token(brokers: &str) -> Result<OAuthToken, Box<dyn Error + Send + Sync>> {
-    check_authorities()?;
+    check_authorities(&AwsConfig::DefaultChain)?;
     let config = session::with_fixed_name(AwsConfig::DefaultChain.load(region(brokers)).await);
     let credentials = credentials(&config).await.or(Err(SqsError::NoCredentials))?;
     let region =

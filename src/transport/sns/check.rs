@@ -16,9 +16,9 @@ use super::topic::{Attributes, Topics, reclassify_invalid_arn};
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::publisher::Destination;
 use crate::publisher::routes::{Routes, Targets};
+use crate::transport::aws::AwsConfig;
 use crate::transport::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
 use crate::transport::aws::failure::Failed;
-use crate::transport::aws::{AwsConfig, has_authorities};
 use crate::transport::sqs::SqsError;
 
 /// Messages a second that a topic takes, unless each group is deduplicated by itself. Source: the SNS developer guide, "High throughput
@@ -38,7 +38,7 @@ pub(crate) async fn checks(
     if arns.is_empty() {
         return vec![Check::problem(TOPIC, &SnsError::NoRoutes)];
     }
-    if !has_authorities() {
+    if aws.lacks_authorities() {
         return vec![Check::problem(AUTHORITIES, &SqsError::NoAuthorities)];
     }
 

@@ -10,9 +10,9 @@ use super::topic::Topics;
 use super::{Shared, SnsPublisher};
 use crate::publisher::Destination;
 use crate::publisher::routes::{Routes, Targets};
+use crate::transport::aws::AwsConfig;
 use crate::transport::aws::batches::Batches;
 use crate::transport::aws::renewing::Renewing;
-use crate::transport::aws::{AwsConfig, has_authorities};
 use crate::transport::sqs::{SqsError, check_source};
 
 /// Validates the configuration without contacting any destination.
@@ -26,7 +26,7 @@ pub(crate) async fn connect_lazy(
     let arns = routes.places();
     let topics = arns.iter().map(|arn| parse_arn(arn)).collect::<Result<Vec<_>, _>>()?;
     let first = topics.first().ok_or(SnsError::NoRoutes)?;
-    if !has_authorities() {
+    if aws.lacks_authorities() {
         return Err(SqsError::NoAuthorities.into());
     }
 

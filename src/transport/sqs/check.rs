@@ -39,7 +39,7 @@ pub(crate) async fn checks(
     if urls.is_empty() {
         return vec![Check::problem(QUEUE, &SqsError::NoRoutes)];
     }
-    if let Err(error) = check_authorities() {
+    if let Err(error) = check_authorities(aws) {
         return vec![Check::problem(AUTHORITIES, &error)];
     }
 
@@ -65,7 +65,7 @@ pub(crate) async fn checks(
 /// About how many messages a queue of any kind holds.
 pub(super) async fn waiting(url: &str) -> Result<u64, SqsError> {
     let parsed = QueueUrl::parse(url).map_err(|problem| SqsError::MalformedUrl { url: shown(url), problem })?;
-    check_authorities()?;
+    check_authorities(&AwsConfig::DefaultChain)?;
     let config = AwsConfig::DefaultChain.load(parsed.region()).await;
     let endpoints = Endpoints::of(&config).await;
     check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, &parsed)?;

@@ -11,9 +11,9 @@ use super::url::{QueueUrl, shown};
 use super::{PublisherState, SqsPublisher};
 use crate::publisher::Destination;
 use crate::publisher::routes::{Routes, Targets};
+use crate::transport::aws::AwsConfig;
 use crate::transport::aws::batches::Batches;
 use crate::transport::aws::renewing::Renewing;
-use crate::transport::aws::{AwsConfig, has_authorities};
 use crate::validation::preflight::is_source;
 
 /// Validates the configuration without contacting any destination.
@@ -29,7 +29,7 @@ pub(crate) async fn connect_lazy(
         return Err(SqsError::NoRoutes);
     }
     let queues = urls.iter().map(|url| parse_url(url)).collect::<Result<Vec<_>, _>>()?;
-    check_authorities()?;
+    check_authorities(aws)?;
     let config = aws.load(region_of(&queues)).await;
     let endpoints = Endpoints::of(&config).await;
     for (url, queue) in urls.iter().zip(&queues) {
@@ -68,8 +68,8 @@ pub(crate) fn check_source(source: &str) -> Result<(), SqsError> {
     if is_source(source) { Ok(()) } else { Err(SqsError::Source(source.chars().take(200).collect())) }
 }
 
-pub(crate) fn check_authorities() -> Result<(), SqsError> {
-    if has_authorities() { Ok(()) } else { Err(SqsError::NoAuthorities) }
+pub(crate) fn check_authorities(aws: &AwsConfig) -> Result<(), SqsError> {
+    if aws.lacks_authorities() { Err(SqsError::NoAuthorities) } else { Ok(()) }
 }
 
 pub(super) fn parse_url(url: &str) -> Result<QueueUrl, SqsError> {

@@ -79,7 +79,7 @@ impl InboundQueue {
     /// Validates the URL and the region without contacting SQS.
     pub(crate) async fn open(aws: &AwsConfig, url: &str) -> Result<Self, SqsError> {
         let parsed = QueueUrl::parse(url).map_err(|problem| SqsError::MalformedUrl { url: shown(url), problem })?;
-        check_authorities()?;
+        check_authorities(aws)?;
         let config = aws.load(parsed.region()).await;
         let endpoints = Endpoints::of(&config).await;
         check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, &parsed)?;
