@@ -22,6 +22,7 @@ use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 use self::classify::{Failure, Fault, request_fault};
 pub(crate) use self::config::AwsConfig;
 use self::failure::untrusted;
+pub(crate) use self::slow_credentials::NameSlowCredentials;
 use super::Kind;
 use crate::model::check::CHECK_TIMEOUT;
 use crate::model::outcome::Trouble;
@@ -39,6 +40,7 @@ pub(super) mod reply;
 #[cfg(feature = "kafka")]
 pub(crate) mod session;
 pub(super) mod size_limit;
+mod slow_credentials;
 
 /// Maximum entries per request.
 pub(crate) const MAX_ENTRIES: usize = Kind::Sqs.traits().limits.entries;
@@ -79,6 +81,14 @@ pub(crate) fn retries() -> RetryConfig {
 /// Timeouts for checks.
 pub(crate) fn check_timeouts() -> TimeoutConfig {
     timeouts(LOOKUP_TIMEOUT)
+}
+
+/// A sending client's timeouts for a [query](renewing::Renewing::query). However long the publish timeout is, the
+/// SDK gives up before the query does, since only its error says whether the credentials were still loading.
+pub(crate) fn query_timeouts(of_client: Option<&TimeoutConfig>) -> TimeoutConfig {
+    let longest = CHECK_TIMEOUT.mul_f64(0.99);
+    let whole = of_client.and_then(TimeoutConfig::operation_timeout).map_or(longest, |whole| whole.min(longest));
+    of_client.map(TimeoutConfig::to_builder).unwrap_or_default().operation_timeout(whole).build()
 }
 
 /// Requests end, tries and waits included, before this limit does: so the SDK's own error arrives, and no try is left

@@ -1,15 +1,21 @@
 //! An application's own AWS configuration, in unusual surroundings.
 
 use std::future::pending;
+use std::time::Duration;
 
 use aws_config::SdkConfig;
+use aws_credential_types::provider::future;
+use aws_sdk_sqs::config::{ProvideCredentials, SharedCredentialsProvider};
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use aws_smithy_http_client::tls::{Provider, TlsContext, TrustStore};
-use test_support::sqs::Sqs;
+use ordered_outbox::service::Service;
+use test_support::eventually;
+use test_support::sqs::{Fault, Sqs};
 use tokio::process::Command;
 
 use crate::fixture::{App, assert_has, start};
 use crate::guest::sdk_config;
+use crate::log::Log;
 
 const QUEUE: &str = "orders.fifo";
 
@@ -78,4 +84,65 @@ async fn child_is_refused_without_an_http_client() {
     let error = service.run(pending::<()>()).await.unwrap_err();
 
     assert_has(&error, "no trusted CA certificates found");
+}
+
+/// A provider that is slower than any timeout.
+#[derive(Debug)]
+struct NeverLoads;
+
+impl ProvideCredentials for NeverLoads {
+    fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
+    where
+        Self: 'a,
+    {
+        future::ProvideCredentials::new(pending())
+    }
+}
+
+fn config_with_slow_credentials(sqs: &Sqs) -> SdkConfig {
+    sdk_config(&sqs.endpoint()).into_builder().credentials_provider(SharedCredentialsProvider::new(NeverLoads)).build()
+}
+
+/// The line in which a service first reports that its destination is unavailable.
+async fn first_complaint(destination: &str, config: &SdkConfig) -> String {
+    const UNAVAILABLE: &str = "a destination of the service is unavailable";
+    let app = App::new().await;
+    let service = Service::new("shop", app.pool.clone()).route("order", destination).aws_config(config);
+
+    let (log, _logging) = Log::start();
+    let running = start(service.configure(|config| config.publish_timeout = Duration::from_secs(2))).await;
+    eventually("it complains", || async { log.text().contains(UNAVAILABLE) }).await;
+    running.stop().await;
+
+    log.text().lines().find(|line| line.contains(UNAVAILABLE)).unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn a_queues_error_names_credentials_that_load_too_slowly() {
+    let sqs = Sqs::start();
+
+    let complaint = first_complaint(&sqs.create(QUEUE, &[]), &config_with_slow_credentials(&sqs)).await;
+
+    assert_has(&complaint, "GetQueueAttributes: not sent: AWS credentials did not load in time");
+    assert!(!complaint.contains("network"), "{complaint}");
+}
+
+#[tokio::test]
+async fn a_topics_error_names_credentials_that_load_too_slowly() {
+    let sqs = Sqs::start();
+
+    let complaint = first_complaint(&sqs.create_topic("orders.fifo", &[]), &config_with_slow_credentials(&sqs)).await;
+
+    assert_has(&complaint, "GetTopicAttributes: not sent: AWS credentials did not load in time");
+    assert!(!complaint.contains("network"), "{complaint}");
+}
+
+#[tokio::test]
+async fn a_queue_that_never_responds_is_not_blamed_on_the_credentials() {
+    let sqs = Sqs::start();
+    sqs.script(|_| Some(Fault::Hang));
+
+    let complaint = first_complaint(&sqs.create(QUEUE, &[]), &sdk_config(&sqs.endpoint())).await;
+
+    assert_has(&complaint, "no reply in time): check network");
 }

@@ -39,6 +39,8 @@ pub(crate) enum Failure {
     NoReply,
     /// Nothing was sent: there were no credentials to sign with.
     NoCredentials,
+    /// Nothing was sent: the credentials were still loading when the time was up.
+    SlowCredentials,
     /// Nothing came back in time.
     TimedOut,
     /// The response is unreadable, so it is unknown what was accepted.
@@ -156,7 +158,7 @@ pub(crate) fn entry_fault(code: &str, sender_fault: bool) -> Fault {
 pub(crate) fn request_fault(failure: &Failure) -> Fault {
     match failure {
         Failure::NoReply | Failure::Garbled => Fault::Destination(Trouble::Network),
-        Failure::NoCredentials => Fault::Destination(Trouble::Credentials),
+        Failure::NoCredentials | Failure::SlowCredentials => Fault::Destination(Trouble::Credentials),
         Failure::TimedOut => Fault::Either,
         Failure::NotBuilt => Fault::Unknown,
         Failure::Rejected { code, status } => match code.as_deref().and_then(cause) {

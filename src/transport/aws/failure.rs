@@ -6,6 +6,7 @@ use aws_sdk_sqs::config::http::HttpResponse;
 use aws_sdk_sqs::error::{ProvideErrorMetadata, SdkError};
 
 use super::classify::{Failure, Fault, request_fault};
+use super::slow_credentials::SlowCredentials;
 use crate::model::outcome::Trouble;
 use crate::proxy::Proxy;
 
@@ -35,6 +36,10 @@ impl Failed {
             }
             // The SDK reports an unreadable success as a service error, and a truncated one as a response error.
             SdkError::ServiceError(_) | SdkError::ResponseError(_) => Self::garbled(step, error),
+            SdkError::TimeoutError(_) if error.source().is_some_and(<dyn Error>::is::<SlowCredentials>) => {
+                let text = describe(step, Some("not sent"), Some(&SlowCredentials.to_string()));
+                Self { failure: Failure::SlowCredentials, text }
+            }
             SdkError::TimeoutError(_) => Self::timed_out(step),
             SdkError::DispatchFailure(_) if is_of_credentials(error) && untrusted(error).is_none() => {
                 let text = describe(step, Some("not sent"), Some("AWS credentials could not be loaded"));

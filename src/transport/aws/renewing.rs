@@ -7,7 +7,7 @@ use aws_config::SdkConfig;
 use tokio::sync::Mutex;
 
 use super::AwsConfig;
-use super::classify::{Fault, request_fault};
+use super::classify::{Failure, Fault, request_fault};
 use super::failure::Failed;
 use crate::model::check::CHECK_TIMEOUT;
 use crate::model::outcome::Trouble;
@@ -74,6 +74,11 @@ impl<C: Clone> Renewing<C> {
 
     /// If the credentials were missing or rejected, the next request reloads them.
     pub(crate) fn learn_from(&self, failed: &Failed) {
+        // A reload would drop the shared cache, which a client with longer timeouts may be about to fill.
+        if failed.failure == Failure::SlowCredentials {
+            return;
+        }
+
         if request_fault(&failed.failure) == Fault::Destination(Trouble::Credentials) {
             self.is_refused.store(true, Ordering::Release);
         }

@@ -16,9 +16,9 @@ use super::topic::{Attributes, Topics, reclassify_invalid_arn};
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::publisher::Destination;
 use crate::publisher::routes::{Routes, Targets};
-use crate::transport::aws::AwsConfig;
 use crate::transport::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
 use crate::transport::aws::failure::Failed;
+use crate::transport::aws::{AwsConfig, check_timeouts};
 use crate::transport::sqs::SqsError;
 
 /// Messages a second that a topic takes, unless each group is deduplicated by itself. Source: the SNS developer guide, "High throughput
@@ -87,7 +87,7 @@ async fn topic(
         return vec![region, check::skipped::<Topics>()];
     };
 
-    let attributes = match tokio::time::timeout(CHECK_TIMEOUT, Attributes::read(client, arn)).await {
+    let attributes = match tokio::time::timeout(CHECK_TIMEOUT, Attributes::read(client, arn, check_timeouts())).await {
         Ok(Ok(attributes)) => attributes,
         Ok(Err(failed)) => {
             let failed = reclassify_invalid_arn(failed).at(client::endpoint(config).as_deref());

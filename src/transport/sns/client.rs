@@ -7,13 +7,14 @@ use aws_sdk_sns::Client;
 use aws_sdk_sns::config::Builder;
 use aws_sdk_sns::operation::publish_batch::PublishBatchError;
 
-use crate::transport::aws::{NoRetryOnThrottling, check_timeouts, retries, timeouts};
+use crate::transport::aws::{NameSlowCredentials, NoRetryOnThrottling, check_timeouts, retries, timeouts};
 
 pub(super) fn client(config: &SdkConfig, publish_timeout: Duration) -> Client {
     let config = Builder::from(config)
         .timeout_config(timeouts(publish_timeout))
         .retry_config(retries())
         .retry_classifier(NoRetryOnThrottling::<PublishBatchError>::new())
+        .interceptor(NameSlowCredentials)
         .build();
     Client::from_conf(config)
 }
@@ -26,6 +27,10 @@ pub(super) fn endpoint(config: &SdkConfig) -> Option<String> {
 
 /// A client that waits as long as a check may take.
 pub(super) fn check_client(config: &SdkConfig) -> Client {
-    let config = Builder::from(config).timeout_config(check_timeouts()).retry_config(retries()).build();
+    let config = Builder::from(config)
+        .timeout_config(check_timeouts())
+        .retry_config(retries())
+        .interceptor(NameSlowCredentials)
+        .build();
     Client::from_conf(config)
 }

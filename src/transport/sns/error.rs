@@ -87,7 +87,9 @@ impl SnsError {
                 Some(Cause::Trouble(Trouble::Credentials)) => Self::CredentialsRefused(code),
                 _ => Self::Check { arn, problem },
             },
-            Failure::Rejected { code: None, .. } | Failure::NotBuilt => Self::Check { arn, problem },
+            Failure::Rejected { code: None, .. } | Failure::NotBuilt | Failure::SlowCredentials => {
+                Self::Check { arn, problem }
+            }
         }
     }
 }

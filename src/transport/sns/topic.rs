@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use aws_sdk_sns::Client;
+use aws_sdk_sns::config::timeout::TimeoutConfig;
 use aws_sdk_sns::error::BuildError;
 use aws_sdk_sns::primitives::Blob;
 use aws_sdk_sns::types::{MessageAttributeValue, PublishBatchRequestEntry};
+use aws_sdk_sns::{Client, Config};
 
 use super::client::endpoint;
 use super::error::SnsError;
@@ -18,10 +19,10 @@ use crate::publisher::rejection::Rejection;
 use crate::transport::aws::batches::Service;
 use crate::transport::aws::classify::Failure;
 use crate::transport::aws::failure::Failed;
-use crate::transport::aws::max_bytes;
 use crate::transport::aws::renewing::Renewing;
 use crate::transport::aws::reply::EntryResult;
 use crate::transport::aws::size_limit::{SizeLimit, Unusable};
+use crate::transport::aws::{max_bytes, query_timeouts};
 use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 
 #[derive(Clone)]
@@ -48,7 +49,9 @@ impl Topics {
 
 async fn fetch_size_limit(client: Arc<Renewing<Client>>, arn: String) -> Result<usize, Unusable<SnsError>> {
     let name = arn.as_str();
-    let read = client.query("GetTopicAttributes", |client| async move { Attributes::read(&client, name).await });
+    let read = client.query("GetTopicAttributes", |client| async move {
+        Attributes::read(&client, name, query_timeouts(client.config().timeout_config())).await
+    });
     let read = read.await.map_err(|failed| failed.at(endpoint(client.config()).as_deref()));
     let attributes =
         read.map_err(|failed| Unusable { trouble: failed.trouble(), error: SnsError::of_topic(failed, &arn) })?;
@@ -144,8 +147,9 @@ pub(super) const DEFAULT_BYTES: usize = 256 * 1024;
 pub(super) struct Attributes(HashMap<String, String>);
 
 impl Attributes {
-    pub(super) async fn read(client: &Client, arn: &str) -> Result<Self, Failed> {
-        let reply = client.get_topic_attributes().topic_arn(arn).send().await;
+    pub(super) async fn read(client: &Client, arn: &str, timeouts: TimeoutConfig) -> Result<Self, Failed> {
+        let request = client.get_topic_attributes().topic_arn(arn).customize();
+        let reply = request.config_override(Config::builder().timeout_config(timeouts)).send().await;
         let reply = reply.map_err(|error| Failed::of("GetTopicAttributes", &error))?;
         Ok(Self(reply.attributes.unwrap_or_default()))
     }

@@ -107,7 +107,9 @@ impl SqsError {
                 Some(Cause::Trouble(Trouble::Credentials)) => Self::CredentialsRefused(code),
                 _ => Self::Check { url, problem },
             },
-            Failure::Rejected { code: None, .. } | Failure::NotBuilt => Self::Check { url, problem },
+            Failure::Rejected { code: None, .. } | Failure::NotBuilt | Failure::SlowCredentials => {
+                Self::Check { url, problem }
+            }
         }
     }
 }

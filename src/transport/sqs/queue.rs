@@ -16,6 +16,7 @@ use crate::publisher::entry::Entry;
 use crate::publisher::rejection::Rejection;
 use crate::transport::aws::batches::Service;
 use crate::transport::aws::failure::Failed;
+use crate::transport::aws::query_timeouts;
 use crate::transport::aws::renewing::Renewing;
 use crate::transport::aws::reply::EntryResult;
 use crate::transport::aws::size_limit::{SizeLimit, Unusable};
@@ -46,8 +47,10 @@ async fn fetch_size_limit(
     endpoint: Option<String>,
 ) -> Result<usize, Unusable<SqsError>> {
     let (name, settings) = (url.as_str(), at(endpoint.as_deref()));
-    let read =
-        client.query("GetQueueAttributes", |client| async move { Attributes::read(&client, name, settings).await });
+    let read = client.query("GetQueueAttributes", |client| async move {
+        let timeouts = query_timeouts(client.config().timeout_config());
+        Attributes::read(&client, name, settings.timeout_config(timeouts)).await
+    });
     let read = read.await.map_err(|failed| failed.at(endpoint.as_deref()));
     let attributes =
         read.map_err(|failed| Unusable { trouble: failed.trouble(), error: SqsError::of_queue(failed, &url) })?;

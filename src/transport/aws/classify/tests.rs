@@ -153,6 +153,7 @@ fn a_reply_that_never_came_or_cannot_be_read_is_the_destinations_fault() {
     assert_eq!(request_fault(&Failure::NoReply), Fault::Destination(Trouble::Network));
     assert_eq!(request_fault(&Failure::Garbled), Fault::Destination(Trouble::Network));
     assert_eq!(request_fault(&Failure::NoCredentials), Fault::Destination(Trouble::Credentials));
+    assert_eq!(request_fault(&Failure::SlowCredentials), Fault::Destination(Trouble::Credentials));
     assert_eq!(request_fault(&Failure::TimedOut), Fault::Either);
 }
 

@@ -217,6 +217,10 @@ impl InboundQueue {
         self.client.learn_from(&failed);
         let failed = failed.at(self.endpoint.as_deref());
         let trouble = failed.trouble();
+
+        let transient = [Trouble::Network, Trouble::Timeout, Trouble::Throttled, Trouble::Internal];
+        let is_transient = transient.contains(&trouble) || failed.failure == Failure::SlowCredentials;
+
         let text = match trouble {
             Trouble::Access => format!(
                 "{}: allow sqs:ReceiveMessage, sqs:DeleteMessage and sqs:GetQueueAttributes on {}",
@@ -226,8 +230,7 @@ impl InboundQueue {
             Trouble::Throttled | Trouble::Internal => failed.text,
             _ => SqsError::of_queue(failed, &self.url).to_string(),
         };
-        let transient = [Trouble::Network, Trouble::Timeout, Trouble::Throttled, Trouble::Internal];
-        InboundError { text, is_transient: transient.contains(&trouble) }
+        InboundError { text, is_transient }
     }
 }
 
