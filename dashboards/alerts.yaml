@@ -628,16 +628,23 @@ groups:
           console_url: *overview
 
       # Other dispatchers do the work, hence a ticket. One outage leaves the window before `for`
-      # elapses, and an idle half-open breaker does not match.
+      # elapses, and an idle half-open breaker does not match. The long windows outlive a process, so
+      # it must still be scraped, and a successor with the same `instance` must have opened its own
+      # breaker. The 2-minute windows bridge restarts.
       - alert: OutboxBreakerOpen
         expr: |
           max by (namespace, outbox, queue, instance) (
             max_over_time(outbox_breaker_state{job="outbox"}[10m])
+            and last_over_time(outbox_breaker_state{job="outbox"}[2m])
           ) == 2
           and on (namespace, outbox, queue)
           sum by (namespace, outbox, queue) (
             increase(outbox_end_to_end_seconds_count{job="outbox"}[10m])
           ) > 0
+          unless
+          max by (namespace, outbox, queue, instance) (
+            max_over_time(outbox_breaker_openings_total{job="outbox"}[2m])
+          ) == 0
         for: 15m
         labels:
           severity: ticket
@@ -675,12 +682,16 @@ groups:
           console_url: *overview
 
       # Claims normally take milliseconds. 0.25 is a bucket boundary, so the threshold needs no
-      # interpolation. p99 reveals one slow dispatcher in ten.
+      # interpolation. p99 reveals one slow dispatcher in ten. One that has been gone for 2 minutes no
+      # longer counts.
       - alert: OutboxClaimSlow
         expr: |
           histogram_quantile(
             0.99,
-            sum by (namespace, outbox, le) (rate(outbox_claim_duration_seconds_bucket{job="outbox"}[10m]))
+            sum by (namespace, outbox, le) (
+              rate(outbox_claim_duration_seconds_bucket{job="outbox"}[10m])
+              and last_over_time(outbox_claim_duration_seconds_bucket{job="outbox"}[2m])
+            )
           ) > 0.25
         for: 15m
         labels:

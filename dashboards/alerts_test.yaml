@@ -547,6 +547,48 @@ tests:
               runbook_url: docs/operations/runbook.md#outboxbreakeropen
               console_url: http://127.0.0.1:9470/
 
+  - name: a replica whose breaker was open until a rollback replaced it is no ticket
+    interval: 15s
+    input_series:
+      - {series: 'outbox_breaker_state{job="outbox", instance="b", queue="orders.fifo"}', values: '0 2x28 stale'}
+      - {series: 'outbox_breaker_openings_total{job="outbox", instance="b", queue="orders.fifo", trouble="credentials"}', values: '0 1x28 stale'}
+      - {series: 'outbox_end_to_end_seconds_count{job="outbox", instance="a", queue="orders.fifo"}', values: '0+5x80'}
+    alert_rule_test:
+      - {eval_time: 16m, alertname: OutboxBreakerOpen}
+
+  - name: nor is a successor that has its address, and a closed breaker
+    interval: 15s
+    input_series:
+      - {series: 'outbox_breaker_state{job="outbox", instance="b", queue="orders.fifo"}', values: '0 2x28 0x50'}
+      - {series: 'outbox_breaker_openings_total{job="outbox", instance="b", queue="orders.fifo", trouble="credentials"}', values: '0 1x28 0x50'}
+      - {series: 'outbox_end_to_end_seconds_count{job="outbox", instance="a", queue="orders.fifo"}', values: '0+5x80'}
+    alert_rule_test:
+      - {eval_time: 16m, alertname: OutboxBreakerOpen}
+
+  - name: a restart after which the breaker opens again does not delay the ticket
+    interval: 15s
+    input_series:
+      - {series: 'outbox_breaker_state{job="outbox", instance="b", queue="orders.fifo"}', values: '0 2x28 stale _ 0 2x50'}
+      - {series: 'outbox_breaker_openings_total{job="outbox", instance="b", queue="orders.fifo", trouble="credentials"}', values: '0 1x28 stale _ 0 1x50'}
+      - {series: 'outbox_breaker_openings_total{job="outbox", instance="b", queue="orders.fifo", trouble="network"}', values: '0x29 stale _ 0x51'}
+      - {series: 'outbox_end_to_end_seconds_count{job="outbox", instance="a", queue="orders.fifo"}', values: '0+5x80'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="OutboxBreakerOpen", alertstate="firing"})
+        eval_time: 16m
+        exp_samples: [{labels: '{instance="b"}', value: 1}]
+
+  - name: the slow claims of a replica that is gone are no ticket
+    interval: 15s
+    input_series:
+      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="a", le="0.25"}', values: '0+15x80'}
+      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="a", le="0.5"}', values: '0+15x80'}
+      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="a", le="+Inf"}', values: '0+15x80'}
+      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="b", le="0.25"}', values: '0x32 stale'}
+      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="b", le="0.5"}', values: '0+15x32 stale'}
+      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="b", le="+Inf"}', values: '0+15x32 stale'}
+    alert_rule_test:
+      - {eval_time: 16m, alertname: OutboxClaimSlow}
+
   - name: a breaker that opened once and stays half open for want of a message is no ticket
     interval: 15s
     input_series:
