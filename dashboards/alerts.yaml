@@ -1124,6 +1124,7 @@ groups:
           console_url: *overview
 
       # Covers every job. `outbox` names the producer. With outbox.toml, `consumer` is SERVICE.SCHEMA.
+      # The summary names a job only if it is not `outbox`, which would read like the producer's name.
       # Only running processes count, so one that has stopped cannot keep the alert. While none has a
       # verdict, as during a restart, their last value stands.
       - alert: OutboxReconcileDifference
@@ -1138,8 +1139,9 @@ groups:
           severity: page
         annotations:
           summary: >-
-            {{ with $labels.outbox }}{{ . }}: {{ end }}{{ $labels.job }} found {{ $labels.kind }}
-            messages{{ with $labels.consumer }} at {{ . }}{{ end }}: {{ $value }}.
+            {{ with $labels.outbox }}{{ . }}: {{ end }}
+            {{- if eq $labels.job "outbox" }}Reconciliation{{ else }}{{ $labels.job }}{{ end }}
+            found {{ $labels.kind }} messages{{ with $labels.consumer }} at {{ . }}{{ end }}: {{ $value }}.
           description: >-
             {{ if eq $labels.kind "missing" }}They are lost, or the consumer is far behind, in which case this
             resolves when they arrive. Either way, list them and store them in its inbox with `outbox reconcile
@@ -1162,8 +1164,9 @@ groups:
           severity: ticket
         annotations:
           summary: >-
-            {{ with $labels.outbox }}{{ . }}: {{ end }}{{ $labels.job }} found {{ $labels.kind }}
-            messages{{ with $labels.consumer }} at {{ . }}{{ end }}: {{ $value }}.
+            {{ with $labels.outbox }}{{ . }}: {{ end }}
+            {{- if eq $labels.job "outbox" }}Reconciliation{{ else }}{{ $labels.job }}{{ end }}
+            found {{ $labels.kind }} messages{{ with $labels.consumer }} at {{ . }}{{ end }}: {{ $value }}.
           description: Run `outbox reconcile` for their ids and the next steps.
           runbook_url: docs/operations/runbook.md#outboxreconciledifference
           console_url: *overview
@@ -1193,8 +1196,9 @@ groups:
           severity: ticket
         annotations:
           summary: >-
-            {{ with $labels.outbox }}{{ . }}: {{ end }}{{ $labels.job }} has no recent
-            verdict{{ with $labels.consumer }} on {{ . }}{{ end }}.
+            {{ with $labels.outbox }}{{ . }}: {{ end }}
+            {{- if eq $labels.job "outbox" }}Reconciliation{{ else }}{{ $labels.job }}{{ end }}
+            has no recent verdict{{ with $labels.consumer }} on {{ . }}{{ end }}.
           description: A lost message would go unnoticed. Check the process and its log.
           runbook_url: docs/operations/runbook.md#outboxreconcilestale
           console_url: *overview

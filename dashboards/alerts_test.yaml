@@ -1841,26 +1841,52 @@ tests:
   - name: only missing messages suggest a repair, which names the inbox of outbox.toml
     interval: 1m
     input_series:
-      - {series: 'outbox_reconcile_differences{job="outbox", consumer="billing.inbox", kind="missing"}', values: '2'}
-      - {series: 'outbox_reconcile_differences{job="outbox", consumer="billing.inbox", kind="unknown"}', values: '1'}
+      - {series: 'outbox_reconcile_differences{job="outbox", outbox="orders.public", consumer="billing.inbox", kind="missing"}', values: '2'}
+      - {series: 'outbox_reconcile_differences{job="outbox", outbox="orders.public", consumer="billing.inbox", kind="unknown"}', values: '1'}
     alert_rule_test:
       - eval_time: 1m
         alertname: OutboxReconcileDifference
         exp_alerts:
-          - exp_labels: {severity: page, job: outbox, consumer: billing.inbox, kind: missing}
+          - exp_labels: {severity: page, job: outbox, outbox: orders.public, consumer: billing.inbox, kind: missing}
             exp_annotations:
-              summary: "outbox found missing messages at billing.inbox: 2."
+              summary: "orders.public: Reconciliation found missing messages at billing.inbox: 2."
               description: >-
                 They are lost, or the consumer is far behind, in which case this resolves when they arrive.
                 Either way, list them and store them in its inbox with
                 `outbox reconcile --service billing.inbox --repair --reported --reason TEXT`.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
               console_url: http://127.0.0.1:9470/
-          - exp_labels: {severity: page, job: outbox, consumer: billing.inbox, kind: unknown}
+          - exp_labels: {severity: page, job: outbox, outbox: orders.public, consumer: billing.inbox, kind: unknown}
             exp_annotations:
-              summary: "outbox found unknown messages at billing.inbox: 1."
+              summary: "orders.public: Reconciliation found unknown messages at billing.inbox: 1."
               description: Run `outbox reconcile` for their ids and the next steps.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
+              console_url: http://127.0.0.1:9470/
+
+  - name: a service's tickets name the producer and the consumer, and not the job
+    interval: 1m
+    input_series:
+      - {series: 'outbox_reconcile_differences{job="outbox", outbox="orders.public", consumer="billing.inbox", kind="late"}', values: '1x20'}
+      - {series: 'outbox_reconcile_interval_seconds{job="outbox", outbox="orders.public", consumer="billing.inbox"}', values: '60x20'}
+      - {series: 'outbox_reconcile_timestamp_seconds{job="outbox", outbox="orders.public", consumer="billing.inbox"}', values: '0x20'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: OutboxReconcileDifference
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: outbox, outbox: orders.public, consumer: billing.inbox, kind: late}
+            exp_annotations:
+              summary: "orders.public: Reconciliation found late messages at billing.inbox: 1."
+              description: Run `outbox reconcile` for their ids and the next steps.
+              runbook_url: docs/operations/runbook.md#outboxreconciledifference
+              console_url: http://127.0.0.1:9470/
+      - eval_time: 20m
+        alertname: OutboxReconcileStale
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: outbox, outbox: orders.public, consumer: billing.inbox}
+            exp_annotations:
+              summary: "orders.public: Reconciliation has no recent verdict on billing.inbox."
+              description: A lost message would go unnoticed. Check the process and its log.
+              runbook_url: docs/operations/runbook.md#outboxreconcilestale
               console_url: http://127.0.0.1:9470/
 
   - name: a replica that has stopped keeps no difference, also while its successor restarts
