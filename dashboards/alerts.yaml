@@ -725,7 +725,8 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxattemptsnearlimit
           console_url: *causes
 
-      # A daily purge with a 7-day retention leaves rows up to 8 days old; `for` lets it finish. The
+      # The limit is a day more than the shortest retention of any process. Where none exports one, it
+      # is 8 days, which suits a daily `outbox purge --older-than 7d`; `for` lets that finish. The
       # risk is disk space, not claim latency.
       - alert: OutboxPurgeStopped
         expr: |
@@ -733,7 +734,12 @@ groups:
             outbox_oldest_done_age_seconds{job="outbox"}
             and on (namespace, outbox, instance)
             topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"})
-          ) > 8 * 86400
+          )
+          >
+          (
+            min by (namespace, outbox) (outbox_retention_seconds{job="outbox"} > 0) + 86400
+            or group by (namespace, outbox) (outbox_oldest_done_age_seconds{job="outbox"}) * 8 * 86400
+          )
         for: 2h
         labels:
           severity: ticket

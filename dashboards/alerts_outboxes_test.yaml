@@ -131,6 +131,7 @@ tests:
       # Its neighbour, whose samples are newer.
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '9+30x240'}
       - {series: 'outbox_oldest_done_age_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x240'}
+      - {series: 'outbox_retention_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '2592000x240'}
       - {series: 'outbox_blocked_aggregates{job="outbox", namespace="prod", outbox="shard-2", instance="a", state="held"}', values: '0x240'}
       # Its namesake in another namespace, with the same instance name.
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '9+30x240'}

@@ -857,6 +857,39 @@ tests:
               runbook_url: docs/operations/runbook.md#outboxpurgestopped
               console_url: http://127.0.0.1:9470/
 
+  - name: messages that a retention of 30 days keeps are no ticket, also beside a process that does not purge
+    interval: 1m
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+60x125'}
+      - {series: 'outbox_oldest_done_age_seconds{job="outbox", instance="a"}', values: '2678400x125'} # 31 days
+      - {series: 'outbox_retention_seconds{job="outbox", instance="b"}', values: '2592000x125'} # 30 days
+      - {series: 'outbox_retention_seconds{job="outbox", instance="c"}', values: '0x125'} # none
+    alert_rule_test:
+      - {eval_time: 2h5m, alertname: OutboxPurgeStopped}
+
+  - name: a message that outlasts the shortest retention by over a day is a ticket
+    interval: 1m
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+60x125'}
+      - {series: 'outbox_oldest_done_age_seconds{job="outbox", instance="a"}', values: '172801x125'} # over 2 days
+      - {series: 'outbox_retention_seconds{job="outbox", instance="a"}', values: '86400x125'} # 1 day
+      - {series: 'outbox_retention_seconds{job="outbox", instance="b"}', values: '2592000x125'} # 30 days
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="OutboxPurgeStopped", alertstate="firing"})
+        eval_time: 2h5m
+        exp_samples: [{labels: '{}', value: 1}]
+
+  - name: without a retention, the limit is 8 days
+    interval: 1m
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+60x125'}
+      - {series: 'outbox_oldest_done_age_seconds{job="outbox", instance="a"}', values: '691201x125'} # over 8 days
+      - {series: 'outbox_retention_seconds{job="outbox", instance="a"}', values: '0x125'} # none
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="OutboxPurgeStopped", alertstate="firing"})
+        eval_time: 2h5m
+        exp_samples: [{labels: '{}', value: 1}]
+
   # ---------------------------------------------------------------------------------------------------------------------
   - name: a backlog that grows for three quarters of an hour is a ticket, estimated in steps or not
     interval: 15s

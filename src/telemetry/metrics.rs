@@ -478,6 +478,12 @@ pub(crate) const SAMPLE_DURATION: Metric =
     of_table("outbox_sample_duration_seconds", &[], "Duration of the last table sample");
 const SAMPLE_INTERVAL: Metric =
     own("outbox_sample_interval_seconds", Kind::Gauge, &[], "The configured interval between table samples");
+pub(crate) const RETENTION: Metric = own(
+    "outbox_retention_seconds",
+    Kind::Gauge,
+    &[],
+    "How long this process keeps done messages before it purges them; 0 if it purges none",
+);
 
 const RECONCILE_DIFFERENCES: Metric = own(
     "outbox_reconcile_differences",
@@ -536,6 +542,7 @@ pub const CATALOG: &[Metric] = &[
     SOURCE_INFO,
     MAX_ATTEMPTS,
     SAMPLE_INTERVAL,
+    RETENTION,
     CLAIMS,
     CLAIM_DURATION,
     CLAIMED,

@@ -1,6 +1,7 @@
 //! Several dispatchers in one process.
 
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
 use ordered_outbox::publisher::RecordingPublisher;
@@ -45,6 +46,20 @@ async fn only_a_second_outbox_gets_a_label() {
         found == expected
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_dispatcher_exports_its_retention() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _local = metrics::set_default_local_recorder(&recorder);
+    let app = App::new().await;
+    let config = DispatcherConfig { retention: Some(Duration::from_hours(30 * 24)), ..DispatcherConfig::default() };
+    let dispatcher = Dispatcher::new(app.database.store().await, RecordingPublisher::new(), config).unwrap();
+
+    tokio::spawn(dispatcher.name("shop").run(CancellationToken::new()));
+
+    let series = "outbox_retention_seconds{outbox=\"shop\"} 2592000\n";
+    eventually(series, || async { recorder.handle().render().contains(series) }).await;
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Task;
 use crate::store::{Position, Store, StoreError, failed};
+use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::{inbox, resend};
 
@@ -48,6 +49,8 @@ impl Task for Purger {
     const REST: u32 = 4;
 
     async fn step(&mut self) -> Result<Duration, StoreError> {
+        metrics::set(&metrics::RETENTION, self.retention.as_secs_f64());
+
         match self.turn.take() {
             None => {
                 // Counted from before the request, so that it ends here first.

@@ -317,7 +317,7 @@ pub(crate) fn connections(open: usize, idle: usize, most: u32) {
     series!(gauge, CONNECTIONS_MAX.name).set(f64::from(most));
 }
 
-/// A gauge of the table's.
+/// A gauge without labels of its own.
 pub(crate) fn set(gauge: &Metric, value: f64) {
     series!(gauge, gauge.name).set(value);
 }
