@@ -11,6 +11,7 @@ use super::destination::policy::Expiry;
 use super::records::RecordReader;
 use super::shared::{RunMode, SharedState};
 use super::tasks::bounds::{self, Survey};
+use super::tasks::counters::CounterKeeper;
 use super::tasks::inboxes::InboxTasks;
 use super::tasks::inversions::InversionCheck;
 use super::tasks::listener::Notifications;
@@ -69,6 +70,7 @@ impl Background {
         let reporter = Reporter::new(store.clone(), config, Arc::clone(&destinations.outages), &shared.queues);
         tasks.repeat(reporter.clone(), stop);
         tasks.repeat(self.inversion_check, stop);
+        tasks.repeat(CounterKeeper { destinations: Some(Arc::clone(destinations)) }, stop);
         sample_and_purge(&mut tasks, store, self.source.as_deref(), config, &shared.application, stop);
 
         // Requests in flight need these two during the shutdown as well.
@@ -100,6 +102,7 @@ pub(crate) async fn maintain(store: Store, config: DispatcherConfig, health: Hea
     let mut tasks = Loops::new(&health);
     sample_and_purge(&mut tasks, &survey.store(), None, &config, &Arc::default(), &stop);
     tasks.repeat(survey, &stop);
+    tasks.repeat(CounterKeeper { destinations: None }, &stop);
     health.begins();
     stop.cancelled().await;
     health.stops();

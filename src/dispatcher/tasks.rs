@@ -18,6 +18,7 @@ use crate::telemetry::scope;
 
 pub(crate) mod bounds;
 pub(super) mod catch_up;
+pub(super) mod counters;
 pub(super) mod healing;
 pub(super) mod inboxes;
 pub(crate) mod inversions;

@@ -3,7 +3,8 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use metrics_exporter_prometheus::PrometheusBuilder;
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
+use metrics_util::MetricKindMask;
 use ordered_outbox::publisher::RecordingPublisher;
 use ordered_outbox::{Dispatcher, DispatcherConfig, Exporter, Health, Monitor, Store};
 use test_support::running::ask;
@@ -60,6 +61,50 @@ async fn a_dispatcher_exports_its_retention() {
 
     let series = "outbox_retention_seconds{outbox=\"shop\"} 2592000\n";
     eventually(series, || async { recorder.handle().render().contains(series) }).await;
+}
+
+/// The count of published messages, if the recorder has that series.
+fn published(recorder: &PrometheusRecorder) -> Option<u64> {
+    let series = r#"outbox_outcomes_total{class="published",outbox="shop.public"} "#;
+    recorder.handle().render().lines().find_map(|line| line.strip_prefix(series)?.parse().ok())
+}
+
+#[tokio::test]
+async fn an_idle_timeout_drops_the_applications_counters_and_not_ours() {
+    let timeout = Some(Duration::from_secs(2));
+    let recorder = PrometheusBuilder::new().idle_timeout(MetricKindMask::COUNTER, timeout).build_recorder();
+    let _local = metrics::set_default_local_recorder(&recorder);
+    let app = App::new().await;
+    let running = start(app.consumer().send_to("inbox:ledger")).await;
+    app.steps(&["1"]).await;
+    eventually("it is counted", || async { published(&recorder) == Some(1) }).await;
+
+    metrics::counter!("logins_total").increment(1);
+    eventually("the timeout has passed", || async { !recorder.handle().render().contains("logins_total") }).await;
+
+    for series in [r#"outbox_outcomes_total{class="published""#, "outbox_destination_trouble_total{queue="] {
+        eventually(series, || async { recorder.handle().render().contains(series) }).await;
+    }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_counter_that_the_recorder_has_dropped_counts_again() {
+    let timeout = Some(Duration::from_millis(1));
+    let recorder = PrometheusBuilder::new().idle_timeout(MetricKindMask::COUNTER, timeout).build_recorder();
+    let _local = metrics::set_default_local_recorder(&recorder);
+    let app = App::new().await;
+    let running = start(app.consumer().send_to("inbox:ledger")).await;
+    let is_counting = || async {
+        app.steps(&["1"]).await;
+        published(&recorder) > Some(0)
+    };
+    eventually("it counts", is_counting).await;
+
+    eventually("it is dropped", || async { published(&recorder).is_none() }).await;
+
+    eventually("it counts again", is_counting).await;
+    running.stop().await;
 }
 
 #[tokio::test]

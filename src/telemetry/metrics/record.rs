@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use metrics::{Counter, Gauge, Histogram, Label};
+use tokio::time::Instant;
 
 use super::{
     ATTEMPTS_SPENT_TOTAL, BOTTLENECK, BREAKER_OPENINGS, BREAKER_STATE, BUILD_INFO, CATALOG, CLAIM_DURATION, CLAIMED,
@@ -61,6 +62,20 @@ pub(crate) fn identified(source: String, database: String, schema: String, is_in
 pub(crate) fn queue_known(queue: &str) {
     for metric in CATALOG.iter().filter(|metric| is_by_queue(metric)) {
         register(metric, queue);
+    }
+}
+
+/// Adds zero to every counter that `start` and `queue_known` have registered. A recorder with an idle timeout
+/// then keeps it, or gets it back.
+pub(crate) fn touch_counters(queues: &[&str]) {
+    for counter in CATALOG.iter().filter(|metric| metric.kind == Kind::Counter) {
+        if is_by_queue(counter) {
+            for queue in queues {
+                register(counter, queue);
+            }
+        } else {
+            register(counter, "");
+        }
     }
 }
 
@@ -186,10 +201,14 @@ impl Accepted {
     }
 }
 
+/// How long [`Outcomes`] uses its handles. Once a recorder has dropped an idle series, its handle records nothing.
+const HANDLE_LIFETIME: Duration = Duration::from_secs(1);
+
 /// What came of messages that were tried.
 pub(crate) struct Outcomes {
     by_class: Vec<Class>,
     attempts: Histogram,
+    created_at: Instant,
 }
 
 struct Class {
@@ -200,11 +219,15 @@ struct Class {
 
 impl Outcomes {
     pub(crate) fn new() -> Self {
-        Self { by_class: Vec::new(), attempts: series!(histogram, MESSAGE_ATTEMPTS.name) }
+        Self { by_class: Vec::new(), attempts: series!(histogram, MESSAGE_ATTEMPTS.name), created_at: Instant::now() }
     }
 
     /// `spent`: its attempts, of which the last one stays spent.
     pub(crate) fn message(&mut self, class: &'static str, spent: Option<i32>) {
+        if self.created_at.elapsed() >= HANDLE_LIFETIME {
+            *self = Self::new();
+        }
+
         let place = self.by_class.iter().position(|known| known.name == class).unwrap_or_else(|| {
             self.by_class.push(Class {
                 name: class,
