@@ -30,6 +30,15 @@ static HAS_STARTED: AtomicBool = AtomicBool::new(false);
 /// use ordered_outbox::service::configure_recorder;
 ///
 /// let metrics = configure_recorder(PrometheusBuilder::new()).install_recorder()?;
+///
+/// // Without the upkeep, the samples of histograms pile up until the next scrape.
+/// let handle = metrics.clone();
+/// tokio::spawn(async move {
+///     loop {
+///         tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+///         handle.run_upkeep();
+///     }
+/// });
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///

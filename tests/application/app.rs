@@ -105,8 +105,15 @@ pub(crate) fn service(pool: PgPool, app: Arc<App>) -> Service {
 
 pub(crate) fn install_recorder() -> anyhow::Result<PrometheusHandle> {
     let metrics = configure_recorder(PrometheusBuilder::new()).install_recorder()?;
-
+    tokio::spawn(run_upkeep(metrics.clone()));
     Ok(metrics)
+}
+
+pub(crate) async fn run_upkeep(metrics: PrometheusHandle) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        metrics.run_upkeep();
+    }
 }
 
 fn probes(service: Service) -> Router {

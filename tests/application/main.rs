@@ -7,6 +7,7 @@ mod log;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_sdk_sqs::config::{Credentials, SharedCredentialsProvider};
@@ -132,6 +133,19 @@ async fn a_recorder_that_comes_after_the_start_is_warned_of() {
 
     assert!(log.text().contains("a service has started before the metrics recorder"));
     running.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn its_upkeep_folds_samples_that_nothing_scrapes() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    metrics::with_local_recorder(&recorder, || metrics::histogram!("unscraped_seconds").record(1.0));
+    // Rendering would fold them too. A folded histogram appears once more in the recorder's state.
+    let mentions = || format!("{:?}", recorder.handle()).matches("unscraped_seconds").count();
+    let unfolded = mentions();
+
+    tokio::time::timeout(Duration::from_secs(6), app::run_upkeep(recorder.handle())).await.unwrap_err();
+
+    assert!(mentions() > unfolded);
 }
 
 /// Only our own exporter has this series, as the guide says.
