@@ -31,7 +31,7 @@ pub(crate) struct ScheduleArgs {
     short_every: SpanOrOff,
     /// Reconcile only messages created since this time or within this duration
     #[arg(long = "reconcile-since", value_name = "TIME|DURATION", value_parser = moment)]
-    since: Option<Moment>,
+    pub(crate) since: Option<Moment>,
     /// A message is missing only if it was sent longer ago than this
     #[arg(long = "reconcile-older-than", value_name = "DURATION", value_parser = Span::any)]
     #[arg(default_value_t = Span(Scope::default().older_than))]

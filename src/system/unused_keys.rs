@@ -8,8 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tracing::warn;
 
+use super::reconciling::ScheduleArgs;
 use super::{Part, System};
 use crate::model::check::{Check, State};
+use crate::model::moment::Moment;
+use crate::reconcile::Scope;
 use crate::transport::Kind;
 
 /// A remedy names only the first parts that could use a key.
@@ -41,6 +44,8 @@ enum Need {
     SourceTopic,
     /// An inbox of the file gets its messages.
     Consumer,
+    /// A consumer, and `reconcile-every`.
+    Schedule,
 }
 
 impl Need {
@@ -53,9 +58,10 @@ impl Need {
             "sns-safe-attributes" => Self::SnsTopic,
             "visibility-timeout" => Self::SourceQueue,
             "kafka-group" | "kafka-start-at" | "kafka-id-header" | "kafka-content-type" => Self::SourceTopic,
+            "reconcile-every" => Self::Consumer,
             _ if key.starts_with("kafka-") => Self::Kafka,
             _ if key.starts_with("webhook-") => Self::Webhook,
-            _ if key.starts_with("reconcile-") => Self::Consumer,
+            _ if key.starts_with("reconcile-") => Self::Schedule,
             _ => Self::Nothing,
         }
     }
@@ -78,6 +84,7 @@ impl Need {
             Self::Consumer => {
                 has_hidden_destination(part) || part.destinations().any(|to| !system.readers(part, to).is_empty())
             }
+            Self::Schedule => part.has_setting("reconcile-every") && Self::Consumer.is_met_by(part, system),
         }
     }
 
@@ -95,6 +102,7 @@ impl Need {
             Self::SourceQueue => "an inbox with a `queue-url`",
             Self::SourceTopic => "an inbox with a `kafka-topic`",
             Self::Consumer => "an outbox that sends to an inbox of the file",
+            Self::Schedule => "an outbox that has `reconcile-every`, and sends to an inbox of the file",
         }
     }
 }
@@ -133,13 +141,36 @@ pub(crate) fn checks(system: &System) -> Vec<Check> {
         }
         let need = Need::of(name);
         let reason = match applied_to.get(&(place, name)) {
-            Some(parts) if parts.iter().any(|part| need.is_met_by(part, system)) => continue,
+            Some(parts) if parts.iter().any(|part| has_effect(name, part, system)) => continue,
+            Some(parts) if parts.iter().any(|part| lacks_only_schedule(need, part, system)) => {
+                "no reconciliation is scheduled: set `reconcile-every` too, or remove it".to_owned()
+            }
             Some(_) => format!("it is only for {}: {}", need.description(), remedy(need, system)),
             None => "every table below sets it again: remove it".to_owned(),
         };
         checks.push(Check::new("keys", State::Warning, format!("{place}: `{name}` has no effect here; {reason}")));
     }
     checks
+}
+
+fn has_effect(key: &str, part: &Part, system: &System) -> bool {
+    let need = if is_read_by_reconcile_command(key, part) { Need::Consumer } else { Need::of(key) };
+    need.is_met_by(part, system)
+}
+
+/// `outbox reconcile` needs no schedule, and takes some values of these keys as its defaults.
+fn is_read_by_reconcile_command(key: &str, part: &Part) -> bool {
+    // A variable that is not set here can have any value.
+    let schedule = || part.options::<ScheduleArgs>().ok();
+    match key {
+        "reconcile-older-than" => schedule().is_none_or(|it| it.older_than.0 < Scope::default().older_than),
+        "reconcile-since" => schedule().is_none_or(|it| matches!(it.since, Some(Moment::At(_)))),
+        _ => false,
+    }
+}
+
+fn lacks_only_schedule(need: Need, part: &Part, system: &System) -> bool {
+    matches!(need, Need::Schedule) && Need::Consumer.is_met_by(part, system)
 }
 
 fn remedy(need: Need, system: &System) -> String {

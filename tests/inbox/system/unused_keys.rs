@@ -76,3 +76,22 @@ fn an_unknown_destination_may_use_any_key() {
         assert_eq!(warnings(&file, "a"), [""; 0]);
     }
 }
+
+const LINKED: &str = "service.a.outbox.destination = 'b'\nservice.b.inbox.embedded-handler = true";
+
+#[test]
+fn the_keys_of_a_schedule_need_reconcile_every() {
+    for key in ["reconcile-short-every = '30s'", "reconcile-older-than = '10m'", "reconcile-since = '2d'"] {
+        let found = warnings(&format!("{key}\n{LINKED}"), "a");
+        assert!(matches!(&found[..], [only] if only.contains("set `reconcile-every` too")), "{key}: {found:?}");
+
+        assert_eq!(warnings(&format!("{key}\nservice.a.reconcile-every = '1d'\n{LINKED}"), "a"), [""; 0], "{key}");
+    }
+}
+
+#[test]
+fn a_value_that_the_reconcile_command_reads_needs_no_schedule() {
+    for key in ["reconcile-older-than = '1m'", "reconcile-since = '2026-01-31T08:00:00Z'"] {
+        assert_eq!(warnings(&format!("{key}\n{LINKED}"), "a"), [""; 0], "{key}");
+    }
+}
