@@ -9,7 +9,7 @@ use super::transports::TransportArgs;
 use super::usage::BadUsage;
 use super::webhook::WebhookArgs;
 use crate::display::sentence::sentence;
-use crate::input::values::{boolean, name, number};
+use crate::input::values::{boolean, entries, name, number};
 use crate::model::check::Check;
 use crate::model::warning::Warning;
 use crate::runtime::host::Host;
@@ -61,8 +61,24 @@ pub(crate) struct DispatchArgs {
 pub(crate) struct WarningArgs {
     /// Turn off the warning `replication` or `reconciliation`; repeatable or comma-separated
     #[arg(long, env = "OUTBOX_IGNORE_WARNING", hide_env_values = true, value_name = "NAME")]
-    #[arg(value_parser = Warning::parse, value_delimiter = ',')]
-    pub(crate) ignore_warning: Vec<Warning>,
+    #[arg(value_parser = warning_list)]
+    ignore_warning: Vec<WarningList>,
+}
+
+impl WarningArgs {
+    pub(crate) fn ignored(&self) -> Vec<Warning> {
+        self.ignore_warning.iter().flat_map(|list| &list.0).copied().collect()
+    }
+}
+
+/// One value of the option. Clap's own delimiter would split a pair of quotes, and `outbox.toml` validates a
+/// value without it.
+#[derive(Clone, Debug)]
+struct WarningList(Vec<Warning>);
+
+fn warning_list(text: &str) -> Result<WarningList, &'static str> {
+    let warnings = entries(text).map(Warning::parse).collect::<Result<Vec<_>, _>>()?;
+    if warnings.is_empty() { Err("must not be empty") } else { Ok(WarningList(warnings)) }
 }
 
 impl DispatchArgs {
@@ -157,7 +173,7 @@ impl DispatchArgs {
             transports,
             left_types,
             inflow: self.queues.map(Inflow::Queues).or(topics),
-            ignored_warnings: self.warnings.ignore_warning,
+            ignored_warnings: self.warnings.ignored(),
         }
     }
 }

@@ -430,6 +430,7 @@ mod tests {
             ("concurrency = '8'", "must be a whole number"),
             ("pgbouncer = 'yes'", "must be true or false"),
             ("kafka-sasl = 'magic'", "plain"),
+            ("ignore-warning = 'replication, s3cret'", "expected replication or reconciliation"),
             ("kafka-topic = 'a'", "move it to [service.NAME.inbox]"),
             ("route = 'kafka:a'", "must be a table"),
             ("route.order = ['kafka:a', 'kafka:b']", "only inboxes"),
@@ -497,6 +498,18 @@ mod tests {
             assert_eq!(values_of(&text, "queue-url")[0], format!("a.public {meant}"));
         }
         assert!(parse("service.b.inbox.destination = 'kafka:a'").unwrap_err().contains("[service.NAME.outbox]"));
+    }
+
+    #[test]
+    fn a_list_can_be_comma_separated() {
+        for line in [
+            "outbox.ignore-warning = 'replication, reconciliation'",
+            "outbox.kafka-debezium = 'order, invoice'",
+            "inbox.kafka-topic = 'orders, invoices'",
+            "inbox.queue-url = 'http://127.0.0.1:1/1/a.fifo, http://127.0.0.1:1/1/b.fifo'",
+        ] {
+            assert_eq!(parse(&format!("service.a.{line}")).err(), None);
+        }
     }
 
     #[test]

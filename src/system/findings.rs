@@ -24,7 +24,7 @@ pub(crate) fn of_file(system: &System) -> Vec<Check> {
         if part.is_inbox() {
             [sources(system, part), literal_variables(part)].concat()
         } else {
-            [routes(system, part), schedule(part).into_iter().collect()].concat()
+            [routes(system, part), listed_required_types(part), schedule(part).into_iter().collect()].concat()
         }
     };
     system.selected().into_iter().flat_map(findings).chain(unused_keys::checks(system)).collect()
@@ -56,6 +56,18 @@ fn sources(system: &System, part: &Part) -> Vec<Check> {
         checks.push(Check::new("sources", State::Warning, finding));
     }
     checks
+}
+
+/// An aggregate type may contain a comma, so `require-apply-for` is not split at one.
+fn listed_required_types(outbox: &Part) -> Vec<Check> {
+    let warning = |name| {
+        let finding = format!(
+            "{} takes `{name}` in `require-apply-for` as one aggregate type: for several, write an array",
+            outbox.name()
+        );
+        Check::new("keys", State::Warning, finding)
+    };
+    outbox.required_types().iter().filter(|name| name.contains(',')).map(warning).collect()
 }
 
 /// `$NAME` is an event type's name, and the inbox would discard the type that was meant.

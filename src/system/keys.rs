@@ -127,7 +127,7 @@ pub(super) fn all(level: Level) -> BTreeMap<String, Key> {
         Arg::new("subscribed-to")
             .long("subscribed-to")
             .action(ArgAction::Append)
-            .help("ARNs of the SNS topics that feed this inbox's queue"),
+            .help("ARNs of the SNS topics that feed this inbox's queue; an array, or comma-separated"),
     ];
     // Of two options with one name, the later one describes the key.
     let (run, receive) = (RunArgs::augment_args as fn(_) -> _, ReceiveArgs::augment_args as fn(_) -> _);

@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::settings::{self, Settings, written};
 use super::unused_keys::WrittenKey;
-use crate::input::values::{boolean, words};
+use crate::input::values::{boolean, entries, words};
 use crate::options::database::DatabaseArgs;
 use crate::options::migrate::ALL_EVENT_TYPES;
 use crate::options::routing::{self, DeclaredRoute};
@@ -62,11 +62,13 @@ impl Inbox {
         let takes_all = event_types.iter().any(|name| name == ALL_EVENT_TYPES);
         let topics = written(settings, "kafka-topic").iter().flat_map(|list| list.split(',')).flat_map(words);
         let topics = topics.map(|topic| topic.strip_prefix(KAFKA_PREFIX).unwrap_or(topic).to_owned());
+        let sns_topics = written(settings, "subscribed-to").iter().flat_map(|list| entries(list));
+
         Self {
             event_types: if takes_all { Vec::new() } else { event_types.to_vec() },
             requires_apply: written(settings, "require-apply").iter().all(|text| boolean(text) != Ok(false)),
             queues: routing::queue_urls(written(settings, "queue-url")),
-            sns_topics: written(settings, "subscribed-to").to_vec(),
+            sns_topics: sns_topics.map(str::to_owned).collect(),
             kafka_topics: topics.collect(),
             kafka_group: written(settings, "kafka-group").first().cloned(),
         }

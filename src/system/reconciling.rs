@@ -95,9 +95,8 @@ pub(super) fn discarding_problem(inbox: &Part) -> String {
 
 /// Warns of each selected way through SQS or SNS that has no schedule.
 pub(crate) fn unscheduled(system: &System) -> Vec<Check> {
-    let is_ignored = |part: &Part| {
-        part.options::<WarningArgs>().is_ok_and(|args| args.ignore_warning.contains(&Warning::Reconciliation))
-    };
+    let is_ignored =
+        |part: &Part| part.options::<WarningArgs>().is_ok_and(|args| args.ignored().contains(&Warning::Reconciliation));
     // A variable that is not set hides the kind. An inbox that names it too reads a queue.
     let is_queue_or_topic = |name: &&str| !Kind::Inbox.matches(name) && !Kind::Kafka.matches(name);
 

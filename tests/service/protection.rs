@@ -139,13 +139,49 @@ async fn a_service_on_sqs_warns_unless_a_reconciliation_is_scheduled_recorded_or
 #[tokio::test]
 async fn check_warns_of_a_file_without_a_schedule_and_still_passes() {
     let (app, queue) = tokio::join!(App::new(), Queue::fifo());
-    for (keys, warns) in [("", true), ("reconcile-every = '1d'", false), ("ignore-warning = 'reconciliation'", false)] {
+    for (keys, warns) in [
+        ("", true),
+        ("reconcile-every = '1d'", false),
+        ("ignore-warning = 'reconciliation'", false),
+        ("ignore-warning = 'replication, reconciliation'", false),
+    ] {
         let file = TempFile::new(file(&queue, keys));
         let program = Outbox::new().with_aws().env("SHOP_DATABASE_URL", app.database.url());
         let ran = program.run(&["check", "--json", "--service=shop", "--config", file.path()]);
 
         assert_eq!((ran.code, ran.stdout.contains(UNSCHEDULED)), (0, warns), "{ran}");
     }
+}
+
+/// What `check` says about the service `shop` of this file.
+fn findings(app: &App, file: &str) -> String {
+    let file = TempFile::new(file);
+    let program = Outbox::new().with_aws().env("SHOP_DATABASE_URL", app.database.url());
+    program.run(&["check", "--json", "--service=shop", "--config", file.path()]).stdout
+}
+
+#[tokio::test]
+async fn an_inbox_is_the_consumer_of_each_topic_in_a_comma_separated_list() {
+    const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000:orders.fifo";
+    let (app, queue) = tokio::join!(App::new(), Queue::fifo());
+    let file = format!(
+        "service.shop.outbox.route.order = '{TOPIC}'
+         [service.bank.inbox]
+         queue-url = '{}'
+         subscribed-to = 'arn:aws:sns:us-east-1:000000000000:carts.fifo, {TOPIC}'
+         embedded-handler = true",
+        queue.url()
+    );
+
+    assert!(findings(&app, &file).contains("shop.public sends to bank.inbox through SQS or SNS"));
+}
+
+#[tokio::test]
+async fn check_warns_of_a_comma_in_require_apply_for() {
+    let app = App::new().await;
+    let file = "service.shop.outbox = { require-apply-for = 'order, invoice', embedded-handler = true }";
+
+    assert!(findings(&app, file).contains("as one aggregate type: for several, write an array"));
 }
 
 #[tokio::test]
