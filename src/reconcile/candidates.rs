@@ -138,6 +138,11 @@ impl Candidates {
         Ok(candidates.collect())
     }
 
+    /// These get no warning, even if no message has them.
+    pub(super) fn trust_spelling_of(&mut self, aggregate_types: &BTreeSet<String>) {
+        self.unused.aggregate_types.retain(|name| !aggregate_types.contains(name));
+    }
+
     /// A warning for each filter value that may be mistyped.
     pub(super) fn unused_filters(self) -> impl Iterator<Item = String> {
         let Scope { aggregates, aggregate_types, event_types, .. } = self.unused;

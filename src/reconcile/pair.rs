@@ -1,5 +1,7 @@
 //! An outbox and one consumer that the program or a schedule compares, and what counts as a verdict on them.
 
+use std::collections::BTreeSet;
+
 use chrono::{DateTime, Utc};
 use tokio::time::Instant;
 
@@ -34,6 +36,8 @@ pub(crate) struct DeclaredPair {
     /// The value of the label `consumer`.
     pub(crate) inbox: String,
     pub(crate) routes: Option<FileLink>,
+    /// The aggregate types in scope that are spelled as in a route.
+    pub(crate) routed_types: BTreeSet<String>,
     /// The user has chosen aggregates, types or a period, which may be a mistake.
     pub(crate) is_filtered: bool,
     pub(crate) is_only_producer: bool,
@@ -145,7 +149,7 @@ impl Pair {
     /// Ends that comparison. With `follows_up`, a later one judges the messages that are in flight.
     pub(crate) async fn conclude(
         &self,
-        reconciliation: Reconciliation,
+        mut reconciliation: Reconciliation,
         follows_up: bool,
     ) -> Result<Verdict, ReconcileError> {
         const NOT_DUE: [Reason; 6] =
@@ -158,6 +162,13 @@ impl Pair {
             return Err(ReconcileError::Mismatch(format!(
                 "{outbox} is empty, and the inbox has only messages of another outbox: check the URL of {service}"
             )));
+        }
+
+        // A routed type may be rare, and an outbox without messages says nothing about any type's spelling.
+        if let Some(declared) = &self.declared {
+            let is_empty = !declared.is_filtered && reconciliation.scanned() == 0;
+            let trusted = if is_empty { &self.scope.aggregate_types } else { &declared.routed_types };
+            reconciliation.candidates.trust_spelling_of(trusted);
         }
 
         let parties = reconciliation.parties().clone();

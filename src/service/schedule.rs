@@ -1,6 +1,6 @@
 //! The scheduled reconciliations of a service without a file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::model::moment::Moment;
@@ -109,13 +109,15 @@ impl ReconcileSchedule {
 
         let routes = self.own_routes(routes)?;
         let mut scope = self.scope.clone();
-        scope.aggregate_types.extend(routes.iter().filter_map(|route| route.aggregate_type.clone()));
+        let routed_types: BTreeSet<_> = routes.iter().filter_map(|route| route.aggregate_type.clone()).collect();
+        scope.aggregate_types.extend(routed_types.iter().cloned());
         let destinations = routes.iter().map(|route| route.destination.label().to_owned()).collect();
 
         let declared = DeclaredPair {
             outbox,
             inbox: self.consumer.clone(),
             routes: Some(FileLink { destinations, aggregate_types: scope.aggregate_types.clone() }),
+            routed_types,
             is_filtered: false,
             is_only_producer: false,
             event_types: None,

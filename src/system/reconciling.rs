@@ -1,5 +1,7 @@
 //! What the file says about reconciling an outbox with its inboxes.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 
 use super::{Link, Part, System};
@@ -51,8 +53,10 @@ impl Link<'_> {
     /// What `scope` leaves open comes from the file. `is_filtered`: the user's own selection may match nothing.
     pub(crate) fn pair(&self, system: &System, mut scope: Scope, is_filtered: bool) -> anyhow::Result<Pair> {
         let Self { outbox, inbox, .. } = self;
+        let mut routed_types = BTreeSet::new();
         if scope.aggregate_types.is_empty() {
-            scope.aggregate_types = self.aggregate_types.iter().cloned().collect();
+            routed_types.extend(self.aggregate_types.iter().cloned());
+            scope.aggregate_types.clone_from(&routed_types);
         }
         if scope.source.is_none() {
             scope.source = outbox.setting("source")?.map(str::to_owned);
@@ -73,6 +77,7 @@ impl Link<'_> {
             outbox: outbox.name(),
             inbox: inbox.name(),
             routes: self.described(),
+            routed_types,
             is_filtered,
             is_only_producer: producers == 1,
             event_types: Some((Subscription::new(inbox.event_types()), discarding_problem(inbox))),

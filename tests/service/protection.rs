@@ -83,6 +83,63 @@ async fn the_builder_and_the_file_both_find_a_message_until_it_has_arrived() {
     }
 }
 
+/// Whether the service's first full comparison doubts the spelling of an aggregate type.
+async fn doubts_a_spelling(service: Service) -> bool {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _local = metrics::set_default_local_recorder(&recorder);
+    let (log, _logging) = Log::start();
+    let running = start(service).await;
+
+    let is_verdict = |line: &str| line.starts_with("outbox_reconcile_messages") && line.contains("consumer=");
+    eventually("it has a verdict", || async { recorder.handle().render().lines().any(is_verdict) }).await;
+    running.stop().await;
+    log.text().contains("check its spelling")
+}
+
+/// It sends all types to the queue, so no route vouches for the one that it reconciles.
+fn reconciling_type(aggregate_type: &str, shop: &App, bank: &App, queue: &Queue) -> Service {
+    let schedule = often(bank.database.url()).aggregate_type(aggregate_type);
+    Service::new("shop", shop.pool.clone()).send_to(queue.url()).reconcile(schedule)
+}
+
+#[tokio::test]
+async fn an_empty_outbox_casts_no_doubt_on_a_spelling() {
+    let (shop, bank, queue) = tokio::join!(App::new(), App::new(), Queue::fifo());
+
+    assert!(!doubts_a_spelling(reconciling_type("order", &shop, &bank, &queue)).await);
+}
+
+#[tokio::test]
+async fn a_type_that_neither_a_route_nor_a_message_has_is_doubted() {
+    let (shop, bank, queue) = tokio::join!(App::new(), App::new(), Queue::fifo());
+    shop.steps(&["1"]).await;
+
+    assert!(doubts_a_spelling(reconciling_type("odrer", &shop, &bank, &queue)).await);
+}
+
+#[tokio::test]
+async fn a_routed_type_without_messages_is_not_doubted() {
+    for has_file in [false, true] {
+        let (shop, bank, queue) = tokio::join!(App::new(), App::new(), Queue::fifo());
+        shop.steps(&["1"]).await;
+        let url = TempFile::new(bank.database.url());
+        let keys = format!(
+            "reconcile-every = '1d'
+             service.shop.outbox.route.refund = '{}'
+             service.bank.database-url-file = '{}'",
+            queue.url(),
+            url.path()
+        );
+        let service = if has_file {
+            Service::new("shop", shop.pool.clone()).config_text(&file(&queue, &keys)).unwrap()
+        } else {
+            producer(&shop, &queue).route("refund", queue.url()).reconcile(often(bank.database.url()))
+        };
+
+        assert!(!doubts_a_spelling(service).await, "with a file: {has_file}");
+    }
+}
+
 #[tokio::test]
 async fn delivery_goes_on_without_the_consumers_database() {
     let (app, queue) = tokio::join!(App::new(), Queue::fifo());
