@@ -110,6 +110,31 @@ async fn an_empty_outbox_has_a_status_too() {
 }
 
 #[tokio::test]
+async fn the_status_says_what_is_left_when_nothing_is_due() {
+    let schedule = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, available_at)
+                    VALUES ('order', 'order-2', 'a', '{}', now() + interval '1 day')";
+    for (has_dead, has_scheduled, expected) in [
+        (true, false, "none is due (1 dead)\n"),
+        (false, true, "none is due (1 scheduled)\n"),
+        (true, true, "none is due (1 dead, 1 scheduled)\n"),
+    ] {
+        let database = Database::new().await;
+        let store = database.store().await;
+        if has_dead {
+            seed(&store, &[("order-1", "a")]).await;
+            die(&store, "illegal character").await;
+        }
+        if has_scheduled {
+            execute(&store, schedule).await;
+        }
+
+        let ran = Outbox::on(&database).run(&["status"]);
+
+        assert!(ran.stdout.contains(expected), "{ran}");
+    }
+}
+
+#[tokio::test]
 async fn status_and_check_name_late_messages_of_a_consumer() {
     let database = Database::new().await;
     Outbox::on(&database).run(&["migrate", "--consumer", "--schema=billing"]);

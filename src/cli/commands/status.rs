@@ -216,10 +216,9 @@ fn text(
 ) -> String {
     let depth = stats.depth.iter().map(|depth| [depth.status.clone(), depth.count.to_string()]);
     let is_owed = inboxes_behind.iter().any(|it| it.behind.may_lack_messages());
-    let no_oldest = if is_owed { "none, but an inbox is owed done messages" } else { "none" };
 
     let waiting = [
-        ("oldest undelivered", stats.oldest_undelivered_seconds.map_or_else(|| no_oldest.to_owned(), age)),
+        ("oldest undelivered", stats.oldest_undelivered_seconds.map_or_else(|| what_is_left(stats, is_owed), age)),
         ("not yet due (backoff, deferral)", stats.not_yet_due.to_string()),
         ("waiting behind a head not yet due", stats.waiting_behind_not_yet_due.to_string()),
         ("blocked aggregates", blocked_aggregates.to_string()),
@@ -279,6 +278,19 @@ fn text(
     parts.extend(unfinished_resends.iter().map(display::resend::unfinished));
 
     parts.join("\n\n")
+}
+
+/// Stands for the oldest message's age when none has been due. Any that is not yet due is then a scheduled one.
+fn what_is_left(stats: &Stats, is_owed: bool) -> String {
+    let dead = stats.depth.iter().find(|depth| depth.status == "dead").map_or(0, |depth| depth.count);
+    let left = match (dead, stats.not_yet_due) {
+        (0, 0) => "none".to_owned(),
+        (dead, 0) => format!("none is due ({dead} dead)"),
+        (0, scheduled) => format!("none is due ({scheduled} scheduled)"),
+        (dead, scheduled) => format!("none is due ({dead} dead, {scheduled} scheduled)"),
+    };
+
+    if is_owed { format!("{left}, but an inbox is owed done messages") } else { left }
 }
 
 fn discards_text(discards: &[Discard]) -> String {
