@@ -30,7 +30,7 @@ fn register<E: 'static>(
     functions.on(PLACED, function)
 }
 
-async fn service_calls(pool: PgPool, aws: &aws_config::SdkConfig, since: Moment) -> Result<(), Error> {
+async fn service_calls(pool: PgPool, aws: &aws_config::SdkConfig, since: reconcile::Moment) -> Result<(), Error> {
     let schedule = ReconcileSchedule::new("billing", "url")
         .inbox_schema("inbox")
         .aggregate_type("order")
