@@ -1,4 +1,6 @@
+import asyncio
 import importlib
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from urllib.parse import urlsplit
 
@@ -8,7 +10,8 @@ from django.apps import apps
 from django.conf import settings
 from django.core import checks
 from django.db import connection, connections, models, transaction
-from django.test import Client, TestCase, override_settings
+from django.http import HttpResponse
+from django.test import Client, RequestFactory, TestCase, override_settings
 from django.urls import clear_url_caches, path
 from support import (
     BOOK,
@@ -26,7 +29,7 @@ from support import (
     traceparent,
 )
 
-from ordered_outbox import NoTransactionError, Outbox, TransactionError, outbox_sql
+from ordered_outbox import NoTransactionError, Outbox, Response, TransactionError, outbox_sql
 from ordered_outbox.django import DjangoInbox
 from ordered_outbox.testing import assert_enqueued, deliver
 
@@ -67,6 +70,8 @@ def inbox():
     inbox = DjangoInbox(secrets=SECRET)
     urlpatterns[:] = [path("events", inbox.view)]
     clear_url_caches()
+    # Django's test client leaves the connection open, unlike a request in production.
+    connection.close()
     return inbox
 
 
@@ -160,7 +165,7 @@ def test_a_callback_has_its_messages_trace(inbox, database):
     assert traces == [traceparent(number) for number in (1, 2, 3)]
 
 
-def post_batch_for_tenants(inbox, database):
+def note_tenants(inbox):
     """Each function notes the session's tenant, and then sets its own."""
     tenants = []
 
@@ -170,29 +175,110 @@ def post_batch_for_tenants(inbox, database):
             cursor.execute("SELECT current_setting('app.tenant', true), set_config('app.tenant', 'acme', false)")
             tenants.append(cursor.fetchone()[0])
 
-    body, headers = signed_batch(database, "abc")
-    response = Client().post("/events", body, content_type="application/json-seq", headers=headers)
-    connection.close()
-    return response, tenants
+    return tenants
 
 
-def test_each_message_gets_a_new_connection_as_a_request_does(inbox, database):
-    connection.close()
-    response, tenants = post_batch_for_tenants(inbox, database)
-    assert (tenants, response["Outbox-Batch"]) == ([None] * 3, "100")
-
-
-def test_a_persistent_connection_is_kept(inbox, database, monkeypatch):
-    monkeypatch.setitem(connection.settings_dict, "CONN_MAX_AGE", None)
-    connection.close()
-    assert post_batch_for_tenants(inbox, database)[1] == [None, "acme", "acme"]
-
-
-def test_a_connection_that_middleware_has_prepared_gets_one_message(inbox, database):
+def set_tenant():
     connection.cursor().execute("SET app.tenant = 'of the request'")
-    response, tenants = post_batch_for_tenants(inbox, database)
-    assert (tenants, response.json()["results"]) == (["of the request"], [{"status": 204}, None, None])
-    assert "Outbox-Batch" not in response
+
+
+def through_view(inbox, body, headers):
+    response = Client().post("/events", body, content_type="application/json-seq", headers=headers)
+    return Response(response.content, response.status_code, dict(response.headers))
+
+
+def through_respond(inbox, body, headers):
+    return inbox.respond(body, headers)
+
+
+def through_wsgi(inbox, body, headers):
+    environ = RequestFactory().post("/", body, content_type="application/json-seq", headers=headers).environ
+    started = []
+    [content] = inbox.wsgi(environ, lambda status, fields: started.extend([int(status[:3]), dict(fields)]))
+    return Response(content, *started)
+
+
+@pytest.fixture(params=[through_view, through_respond, through_wsgi])
+def send_batch(request, inbox, database):
+    yield lambda: request.param(inbox, *signed_batch(database, "abc"))
+    connection.close()
+
+
+def test_each_message_gets_a_new_connection_as_a_request_does(inbox, send_batch):
+    tenants = note_tenants(inbox)
+    inbox.check()
+    responses = [send_batch(), send_batch()]
+    assert tenants == [None] * 6
+    assert [response.headers["Outbox-Batch"] for response in responses] == ["100"] * 2
+
+
+def test_a_persistent_connection_is_kept(inbox, send_batch, monkeypatch):
+    monkeypatch.setitem(connection.settings_dict, "CONN_MAX_AGE", None)
+    tenants = note_tenants(inbox)
+    set_tenant()
+    send_batch()
+    assert tenants == ["of the request", "acme", "acme"]
+
+
+def test_a_connection_that_the_caller_has_prepared_gets_one_message(inbox, send_batch):
+    tenants = note_tenants(inbox)
+    set_tenant()
+    prepared = connection.connection
+    response = send_batch()
+    assert (tenants, statuses(response)) == (["of the request"], [204, None, None])
+    assert "Outbox-Batch" not in response.headers
+    assert connection.connection is prepared
+
+
+def test_a_view_of_the_application_keeps_its_tenant(inbox, database):
+    tenants = note_tenants(inbox)
+
+    @transaction.non_atomic_requests
+    def events(request):
+        set_tenant()
+        body, status, headers = inbox.respond(request.read(), request.headers)
+        return HttpResponse(body, status=status, headers=headers)
+
+    events.login_required = False
+    urlpatterns[:] = [path("events", events)]
+    response = through_view(inbox, *signed_batch(database, "abc"))
+    connection.close()
+    assert (tenants, statuses(response)) == (["of the request"], [204, None, None])
+
+
+def test_asgi_keeps_no_connection_in_its_thread(inbox, database):
+    tenants = note_tenants(inbox)
+
+    async def send_two_batches():
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        for _ in range(2):
+            body, headers = signed_batch(database, "abc")
+            fields = [(name.encode(), value.encode()) for name, value in headers.items()]
+            received, sent = asyncio.Queue(), asyncio.Queue()
+            received.put_nowait({"type": "http.request", "body": body})
+            await inbox.asgi({"type": "http", "method": "POST", "headers": fields}, received.get, sent.put)
+
+    asyncio.run(send_two_batches())
+    assert tenants == [None] * 6
+
+
+@pytest.mark.skipif(django.VERSION < (5, 1), reason="Django has no pool")
+def test_the_pools_reset_runs_between_any_two_messages(database, monkeypatch):
+    def reset(raw):
+        raw.execute("SET app.tenant = 'reset'")
+
+    pool = {"min_size": 1, "max_size": 1, "reset": reset}
+    connection.close()
+    monkeypatch.setitem(connection.settings_dict, "OPTIONS", {"pool": pool})
+    inbox = DjangoInbox(secrets=SECRET)
+    tenants = note_tenants(inbox)
+    try:
+        for _ in range(2):
+            inbox.respond(*signed_batch(database, "abc"))
+    finally:
+        connection.close()
+        connection.close_pool()
+    assert tenants == [None] + ["reset"] * 5
 
 
 def test_batching_can_be_turned_off(database):

@@ -18,9 +18,8 @@ Results = list[Response | None]
 class Clock:
     """A request's time. `timeout` is None in a test, whose transaction must keep its settings."""
 
-    def __init__(self, timeout: float | None, *, allows_several: bool = True) -> None:
+    def __init__(self, timeout: float | None) -> None:
         self.timeout = timeout
-        self.allows_several = allows_several
         self._started = time.monotonic()
 
     def remaining(self) -> float:
@@ -29,17 +28,21 @@ class Clock:
     def allows_another(self) -> bool:
         """Whether the request has taken less than `BATCH_SECONDS`, and less than half of its timeout."""
         elapsed = time.monotonic() - self._started
-        return self.allows_several and elapsed < BATCH_SECONDS and elapsed < self.remaining()
+        return elapsed < BATCH_SECONDS and elapsed < self.remaining()
 
 
 async def apply_each(
-    envelopes: Sequence[Envelope], clock: Clock, apply: Callable[[Envelope, Clock, bool], Awaitable[Response]]
+    envelopes: Sequence[Envelope],
+    clock: Clock,
+    apply: Callable[[Envelope, Clock], Awaitable[Response]],
+    *,
+    allows_several: bool,
 ) -> Results:
     results: Results = [None] * len(envelopes)
     for place, envelope in enumerate(envelopes):
-        response = results[place] = await apply(envelope, clock, place == 0)
+        response = results[place] = await apply(envelope, clock)
         # A later message could hang, and the dispatcher would then never learn of this failure.
-        if response.status != 204 or not clock.allows_another():
+        if response.status != 204 or not allows_several or not clock.allows_another():
             break
     return results
 

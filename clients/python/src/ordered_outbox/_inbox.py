@@ -88,8 +88,9 @@ class BaseInbox(ABC, Generic[Tx, Result]):
     @abstractmethod
     def _connection(self) -> AbstractAsyncContextManager[Tx]: ...
 
-    def _between_messages(self) -> None:
-        """Gives back a connection that outlives the block of `_connection`, so that the pool's hooks run."""
+    def _allows_several(self) -> bool:
+        """Whether the request that starts now may apply more than its first message."""
+        return True
 
     def _driver(self, tx: object) -> Driver:
         return driver_for(tx, is_async=self._is_async, remedy=f"use {'Inbox' if self._is_async else 'AsyncInbox'}")
@@ -112,25 +113,24 @@ class BaseInbox(ABC, Generic[Tx, Result]):
         return await self._receive(event, is_handled=any(known in routes for known in self._routes))
 
     async def _respond(self, clock: Clock, body: bytes, headers: Mapping[str, str]) -> Response:
+        allows_several = self._allows_several()
         announcement = {}
         try:
             self._verifier.verify(body, headers)
-            if self._batching and clock.allows_several:
+            if self._batching and allows_several:
                 announcement["Outbox-Batch"] = str(MAX_BATCH)
             envelopes = read_envelopes(body)
         except RequestError as error:
             return failure(error.status, str(error), announcement)
-        results = await apply_each(envelopes, clock, self._transact)
+        results = await apply_each(envelopes, clock, self._transact, allows_several=allows_several)
         # The first message always starts, so a single one has a result.
         response = batch_response(results) if is_batch(body) else cast(Response, results[0])
         return response._replace(headers=response.headers | announcement)
 
-    async def _transact(self, envelope: Envelope, clock: Clock, is_first: bool) -> Response:
+    async def _transact(self, envelope: Envelope, clock: Clock) -> Response:
         attempt = Attempt(self._schema, clock)
         limit = asyncio.timeout(clock.remaining()) if self._is_async else nullcontext()
         try:
-            if not is_first:
-                self._between_messages()
             async with limit, self._connection() as tx:
                 if not await self._driver(tx).can_commit():
                     raise TransactionError(

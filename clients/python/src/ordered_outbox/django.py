@@ -4,8 +4,8 @@ To migrate, pass the result of `ordered_outbox.outbox_sql` or `ordered_outbox.in
 `"ordered_outbox"` in `INSTALLED_APPS`, the system check reports a missing migration.
 """
 
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import nullcontext
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
@@ -14,10 +14,7 @@ from django.http import HttpRequest, HttpResponse
 from django.views.decorators.csrf import csrf_exempt
 from django.views.decorators.http import require_POST
 
-from . import _sync
-from ._batch import Clock
 from ._envelope import MAX_BODY
-from ._http import Response
 from ._inbox import DEFAULT_TIMEOUT, Inbox
 
 __all__ = ["DjangoInbox"]
@@ -35,9 +32,7 @@ class DjangoInbox(Inbox[BaseDatabaseWrapper]):
         using: str = DEFAULT_DB_ALIAS,
         batching: bool = True,
     ) -> None:
-        super().__init__(
-            lambda: nullcontext(connections[using]), secrets=secrets, schema=schema, timeout=timeout, batching=batching
-        )
+        super().__init__(lambda: _borrow(using), secrets=secrets, schema=schema, timeout=timeout, batching=batching)
         self._using = using
 
         @csrf_exempt
@@ -45,7 +40,7 @@ class DjangoInbox(Inbox[BaseDatabaseWrapper]):
         @require_POST
         def view(request: HttpRequest) -> HttpResponse:
             # Escaping can take a valid message beyond DATA_UPLOAD_MAX_MEMORY_SIZE, which limits request.body.
-            body, status, headers = self._respond_in_view(request.read(MAX_BODY + 1), request.headers)
+            body, status, headers = self.respond(request.read(MAX_BODY + 1), request.headers)
             return HttpResponse(body, status=status, headers=headers)
 
         # As login_not_required does. Importing that would need django.contrib.auth.
@@ -53,17 +48,25 @@ class DjangoInbox(Inbox[BaseDatabaseWrapper]):
         self.view: Callable[[HttpRequest], HttpResponse] = view
         """For `urlpatterns`. It is exempt from `ATOMIC_REQUESTS`, CSRF checks and `LoginRequiredMiddleware`."""
 
-    def _respond_in_view(self, body: bytes, headers: Mapping[str, str]) -> Response:
-        # Middleware may have set a tenant or a role, which the next message's connection would lack.
-        if self._has_connection_for_one_request():
-            return _sync.run(self._respond(Clock(self._timeout, allows_several=False), body, headers))
-        return self.respond(body, headers)
+    def _allows_several(self) -> bool:
+        # The inbox leaves no such connection open, so this one is the caller's. A view or middleware may have set
+        # a tenant or a role on it. A second message would lack that on a new connection, and on this one it would
+        # inherit the first function's settings.
+        return not _is_open_for_one_request(connections[self._using])
 
-    def _between_messages(self) -> None:
-        if self._has_connection_for_one_request():
-            connections[self._using].close()
 
-    def _has_connection_for_one_request(self) -> bool:
-        """Whether one is open that Django closes, or returns to its pool, at the end of the request."""
-        connection = connections[self._using]
-        return connection.connection is not None and connection.settings_dict["CONN_MAX_AGE"] == 0
+@contextmanager
+def _borrow(alias: str) -> Iterator[BaseDatabaseWrapper]:
+    """Gives back a connection that the block has opened, as the end of a request does, so that a pool's hooks run."""
+    connection = connections[alias]
+    callers_connection = connection.connection
+    try:
+        yield connection
+    finally:
+        if _is_open_for_one_request(connection) and connection.connection is not callers_connection:
+            connection.close()
+
+
+def _is_open_for_one_request(connection: BaseDatabaseWrapper) -> bool:
+    """Whether it is open, and Django closes it, or returns it to its pool, at the end of the request."""
+    return connection.connection is not None and connection.settings_dict["CONN_MAX_AGE"] == 0
