@@ -2,12 +2,16 @@ package tests;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
+import com.zaxxer.hikari.HikariDataSource;
 import io.github.orderedoutbox.Inbox;
 import io.github.orderedoutbox.Outbox;
+import io.github.orderedoutbox.OutboxTesting;
+import io.github.orderedoutbox.Response;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.LockModeType;
 import jakarta.persistence.PersistenceContext;
 import java.sql.Connection;
+import java.util.List;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -25,6 +29,8 @@ class SpringJpaTest extends SpringContract {
 
     @PersistenceContext
     private EntityManager entities;
+
+    private Response response;
 
     @Override
     void book(long cents) {
@@ -107,6 +113,42 @@ class SpringJpaTest extends SpringContract {
             view.afterCompletion(web, null);
         }
         assertThat(Database.ledger(account)).containsExactly(7L);
+    }
+
+    @Test
+    void aConnectionThatTheControllerHasPreparedGetsOneMessage() throws Exception {
+        var statuses = postToOwnController(() -> service.run(() -> jdbc.execute("SET app.tenant = 'of the request'")));
+        assertThat(batch.seen).containsExactly("of the request");
+        assertThat(statuses).containsExactly(204, null, null);
+        assertThat(response.headers()).doesNotContainKey("Outbox-Batch");
+    }
+
+    @Test
+    void aControllerThatUsesNoConnectionGetsBatches() throws Exception {
+        assertThat(postToOwnController(() -> {})).containsExactly(204, 204, 204);
+        assertThat(response.headers()).containsEntry("Outbox-Batch", "100");
+    }
+
+    /** Runs the action and then the inbox under open-session-in-view. Each handler notes its session's tenant. */
+    private List<Integer> postToOwnController(OutboxTesting.Action action) throws Exception {
+        var pool = context.getBean(HikariDataSource.class).getHikariPoolMXBean();
+        Application.FUNCTION.set((event, tx) -> {
+            batch.seen.add(value(tx, "SELECT current_setting('app.tenant', true)"));
+            // Like a hook that resets the session. HikariCP would lend this connection again, with its tenant.
+            pool.softEvictConnections();
+        });
+        var view = context.getBean(OpenEntityManagerInViewInterceptor.class);
+        return batch.send("a1 a2 b3", request -> {
+            var web = new ServletWebRequest(new MockHttpServletRequest());
+            view.preHandle(web);
+            try {
+                action.run();
+                response = request.sendTo(context.getBean(Inbox.class));
+                return response.body();
+            } finally {
+                view.afterCompletion(web, null);
+            }
+        });
     }
 
     @Test

@@ -21,12 +21,12 @@ final class Batch {
     }
 
     /** Returns a result for each message, or null for one that was not started. */
-    List<Response> run(TransactionRunner transactions) {
+    List<Response> run(TransactionRunner transactions, boolean allowsSeveral) {
         var results = new Response[deliveries.size()];
         for (int index = 0; index < results.length; index++) {
             results[index] = new Attempt(this, deliveries.get(index), index == 0).run(transactions);
             // If a later message hung, the dispatcher would never learn of this one's failure.
-            if (results[index].status() != 204 || !canStartAnother()) {
+            if (results[index].status() != 204 || !allowsSeveral || !canStartAnother()) {
                 break;
             }
         }

@@ -65,13 +65,17 @@ public final class Inbox {
         } catch (BadRequestException error) {
             return Response.failure(error.status(), error.getMessage());
         }
-        Response response = apply(text);
-        return isBatching ? response.withHeader("Outbox-Batch", Integer.toString(Batch.MAX_MESSAGES)) : response;
+
+        boolean allowsSeveral = transactions.allowsSeveralEvents();
+        Response response = apply(text, allowsSeveral);
+        return isBatching && allowsSeveral
+                ? response.withHeader("Outbox-Batch", Integer.toString(Batch.MAX_MESSAGES))
+                : response;
     }
 
-    private Response apply(String body) {
+    private Response apply(String body, boolean allowsSeveral) {
         try {
-            List<Response> results = new Batch(deliveries(body), timeout).run(transactions);
+            List<Response> results = new Batch(deliveries(body), timeout).run(transactions, allowsSeveral);
             return Envelope.isBatch(body) ? Response.ofBatch(results) : results.get(0);
         } catch (BadRequestException error) {
             return Response.failure(error.status(), error.getMessage());

@@ -12,6 +12,15 @@ public interface TransactionRunner {
      */
     void run(Work work) throws Exception;
 
+    /**
+     * Returns whether the request that starts in this thread may apply several events. The default is true. Return
+     * false if only the first would get a connection that the caller has prepared, for example with a tenant. The inbox
+     * then leaves a batch's other events to later requests, and asks the dispatcher for single ones.
+     */
+    default boolean allowsSeveralEvents() {
+        return true;
+    }
+
     /** The work of one transaction. */
     interface Work {
         /**

@@ -30,12 +30,19 @@ final class Jpa {
         }
     }
 
+    /** Returns whether Hibernate keeps a connection for the next transaction, as it does with open-session-in-view. */
+    static boolean hasIdleConnection(PlatformTransactionManager manager) {
+        return hasContext(manager)
+                && Context.of(manager).isHibernate()
+                && Hibernate.hasIdleConnection(Context.of(manager));
+    }
+
     /**
      * With open-session-in-view, Hibernate keeps its connection until the request ends. This gives it back, so that
      * what the pool does to a connection between two requests also happens between two events.
      */
     static void releaseConnection(PlatformTransactionManager manager) {
-        if (hasContext(manager) && Context.of(manager).isHibernate()) {
+        if (hasIdleConnection(manager)) {
             Hibernate.releaseConnection(Context.of(manager));
         }
     }
@@ -99,12 +106,16 @@ final class Jpa {
             return context.entities().unwrap(Session.class).getHibernateFlushMode() == FlushMode.MANUAL;
         }
 
-        static void releaseConnection(Context context) {
+        static boolean hasIdleConnection(Context context) {
             var session = context.entities().unwrap(SharedSessionContractImplementor.class);
             // A transaction around the request needs its connection. It is suspended, so no event uses that one.
-            if (!session.isTransactionInProgress()) {
-                session.getJdbcCoordinator().getLogicalConnection().manualDisconnect();
-            }
+            return !session.isTransactionInProgress()
+                    && session.getJdbcCoordinator().getLogicalConnection().isPhysicallyConnected();
+        }
+
+        static void releaseConnection(Context context) {
+            var session = context.entities().unwrap(SharedSessionContractImplementor.class);
+            session.getJdbcCoordinator().getLogicalConnection().manualDisconnect();
         }
 
         static Runnable useChildSession(Context context) {

@@ -114,6 +114,15 @@ final class SpringTransactions implements TransactionRunner {
         return manager.getTransaction(new DefaultTransactionDefinition(propagation));
     }
 
+    /**
+     * A controller or an interceptor may have set a tenant or a role on the connection that Hibernate keeps. A second
+     * event would lack that on another connection, and on this one it would inherit the first handler's settings.
+     */
+    @Override
+    public boolean allowsSeveralEvents() {
+        return !Jpa.hasIdleConnection(manager);
+    }
+
     /** Suspends the transaction of a filter or an interceptor, which would commit after the response. */
     @Override
     public void run(Work work) throws Exception {
