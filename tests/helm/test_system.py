@@ -7,6 +7,7 @@ import yaml
 from chart import (
     MINIMAL,
     QUEUE,
+    ROOT,
     SYSTEM,
     Object,
     Rejected,
@@ -32,11 +33,17 @@ TOPIC = "arn:aws:sns:eu-west-1:123456789012:orders.fifo"
 ORDERS = "Deployment/outbox-service-orders"
 BILLING = "Deployment/outbox-service-billing"
 MIGRATION = "Job/outbox-migration-billing"
+# Half of the longest lease. test_limits.py compares both rules with the program's help.
+LONGEST_TIMEOUT = 1800
 POLICY = {"networkPolicy.enabled": True, "networkPolicy.egress.webhooks": [{"ports": [{"port": 8000}]}]}
 
 
 def system(flat: Object | None = None) -> Object:
     return render(SYSTEM, values(flat or {}))
+
+
+def seconds_to_stop(workload: Object) -> int:
+    return int(pod(workload)["terminationGracePeriodSeconds"])
 
 
 def mounted_file(workload: Object) -> str:
@@ -171,6 +178,45 @@ class Services(unittest.TestCase):
         objects = system(file | {"system.services.billing.variables.GRACE": "2m"})
         self.assertEqual(pod(objects[ORDERS])["terminationGracePeriodSeconds"], 55)
         self.assertEqual(pod(objects[BILLING])["terminationGracePeriodSeconds"], 130)
+
+    def test_kubernetes_waits_longer_than_an_inbox_s_timeout(self) -> None:
+        slow = 'publish-timeout = "90s"\n'
+        for file, orders, billing in [
+            (FILE, 40, 40),
+            (FILE + slow, 40, 100),
+            (slow + FILE, 40, 100),
+            (FILE.replace('login = "billing"\n', f'login = "billing"\n{slow}'), 40, 100),
+            (f'{slow}{FILE}publish-timeout = "5s"', 40, 40),
+            (f'{FILE}{slow}[service.billing.inbox.reports]\npublish-timeout = "2m 30s"', 40, 160),
+            (f'{FILE}publish-timeout = "${{TIMEOUT:-90500ms}}"', 40, 101),
+            # The program takes a grace period of 30 s for its default, and keeps any other.
+            (f'{FILE}{slow}shutdown-grace = "30s"', 40, 100),
+            (f'{FILE}{slow}shutdown-grace = "45s"', 40, 55),
+        ]:
+            with self.subTest(file):
+                objects = system({"system.file": file})
+                self.assertEqual(seconds_to_stop(objects[ORDERS]), orders)
+                self.assertEqual(seconds_to_stop(objects[BILLING]), billing)
+
+    def test_an_option_s_variable_overrides_the_file_s_wait(self) -> None:
+        for variable in ["OUTBOX_PUBLISH_TIMEOUT", "OUTBOX_SHUTDOWN_GRACE"]:
+            with self.subTest(variable):
+                flat = {"system.file": f'{FILE}publish-timeout = "20s"', f"system.variables.{variable}": "90s"}
+                self.assertEqual(seconds_to_stop(system(flat)[BILLING]), 100)
+
+    def test_an_unknown_timeout_counts_as_the_longest(self) -> None:
+        hidden = {"secretKeyRef": {"name": "a", "key": "b"}}
+        for flat in [
+            {"system.file": f'{FILE}publish-timeout = "${{TIMEOUT}}"', "system.variables.TIMEOUT": hidden},
+            {"system.file": f'{FILE}publish-timeout = "<path:billing#timeout>"'},
+            {"system.variables.OUTBOX_PUBLISH_TIMEOUT": hidden},
+        ]:
+            with self.subTest(flat):
+                self.assertEqual(seconds_to_stop(system(flat)[BILLING]), LONGEST_TIMEOUT + 10)
+
+    def test_the_systemd_unit_waits_longer_than_the_longest_timeout(self) -> None:
+        [seconds] = re.findall(r"^TimeoutStopSec=(\d+)s$", (ROOT / "deploy/outbox.service").read_text(), re.MULTILINE)
+        self.assertGreater(int(seconds), LONGEST_TIMEOUT)
 
     def test_own_variables_and_files_override_shared_ones(self) -> None:
         reference = {"secretKeyRef": {"name": "shared", "key": "url"}}

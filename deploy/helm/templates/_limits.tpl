@@ -1,22 +1,29 @@
-{{/* (list KEY DURATION): its seconds, for `float64`. The units are those of the program. */}}
-{{- define "outbox.seconds" -}}
+{{/* TEXT: this duration in seconds, or nothing if it is no duration. */}}
+{{- define "outbox.secondsIfDuration" -}}
 {{- $units := dict
   "ns|nsec|nanos" 1e-9 "us|µs|usec" 1e-6 "ms|msec|millis" 1e-3 "s|secs?|seconds?" 1 "m|mins?|minutes?" 60
   "h|hrs?|hours?" 3600 "d|days?" 86400 "w|wks?|weeks?" 604800 "months?" 2630016 "y|yrs?|years?" 31557600
 -}}
-{{- $text := regexReplaceAll `\s` (last .) "" -}}
-{{- if not (regexMatch (keys $units | join "|" | printf `^([0-9]+(\.[0-9]+)?(%s))+$`) $text) -}}
-  {{- fail (printf "%s is %q: write a duration such as 500ms, 60s, 15m, 12h or 7d" (first .) (last .)) -}}
-{{- end -}}
-{{- $sum := 0.0 -}}
-{{- range $term := regexFindAll `[0-9.]+[^0-9.]+` $text -1 -}}
-  {{- range $names, $seconds := $units -}}
-    {{- if regexMatch (printf `[0-9](%s)$` $names) $term -}}
-      {{- $sum = mulf (regexFind `[0-9.]+` $term) $seconds | addf $sum -}}
+{{- $text := regexReplaceAll `\s` . "" -}}
+{{- if regexMatch (keys $units | join "|" | printf `^([0-9]+(\.[0-9]+)?(%s))+$`) $text -}}
+  {{- $sum := 0.0 -}}
+  {{- range $term := regexFindAll `[0-9.]+[^0-9.]+` $text -1 -}}
+    {{- range $names, $seconds := $units -}}
+      {{- if regexMatch (printf `[0-9](%s)$` $names) $term -}}
+        {{- $sum = mulf (regexFind `[0-9.]+` $term) $seconds | addf $sum -}}
+      {{- end -}}
     {{- end -}}
   {{- end -}}
+  {{- $sum -}}
 {{- end -}}
-{{- if gt $sum 3153600000.0 -}}
+{{- end -}}
+
+{{/* (list KEY DURATION): its seconds, for `float64`. The units are those of the program. */}}
+{{- define "outbox.seconds" -}}
+{{- $sum := include "outbox.secondsIfDuration" (last .) -}}
+{{- if not $sum -}}
+  {{- fail (printf "%s is %q: write a duration such as 500ms, 60s, 15m, 12h or 7d" (first .) (last .)) -}}
+{{- else if gt (float64 $sum) 3153600000.0 -}}
   {{- fail (printf "%s is %s: choose at most 100 years" (first .) (last .)) -}}
 {{- end -}}
 {{- $sum -}}

@@ -101,8 +101,8 @@ inbox in the schema `inbox`, and each table in it describes another.
 
 {{/*
 $: the enabled services as a JSON object by name, in the form of outbox.entries. Each also has its `parts`
-(the file's settings by schema), its `webhooks` as in outbox.webhooks, `usesKafka`, and `hasLogin`. Its `peers`
-are the other services whose databases it uses, each with the role that it needs there.
+(the file's settings by schema), its `inboxSchemas`, its `webhooks` as in outbox.webhooks, `usesKafka`, and
+`hasLogin`. Its `peers` are the other services whose databases it uses, each with the role that it needs there.
 */}}
 {{- define "outbox.services" -}}
 {{- $services := dict -}}
@@ -121,6 +121,7 @@ are the other services whose databases it uses, each with the role that it needs
   {{- include "outbox.merge" (list $service.pod (dict "env" ($service.variables | default dict))) -}}
 
   {{- $parts := include "outbox.inboxTables" $table | fromJson -}}
+  {{- $inboxSchemas := keys $parts | sortAlpha -}}
   {{- if hasKey $table "outbox" }}{{ $_ := set $parts ($table.outbox.schema | default "public") $table.outbox }}{{ end -}}
   {{- $webhooks := "" -}}
   {{- $peers := dict -}}
@@ -130,7 +131,7 @@ are the other services whose databases it uses, each with the role that it needs
     {{- end -}}
   {{- end -}}
   {{- range $schema, $part := $parts -}}
-    {{- $_ := merge $part (pick $table "shutdown-grace") (pick $file "shutdown-grace") -}}
+    {{- $_ := merge $part (pick $table "shutdown-grace" "publish-timeout") (pick $file "shutdown-grace" "publish-timeout") -}}
     {{- if contains "${" $schema -}}
       {{- fail (printf "the schema of %s is a variable, but the chart must know it: write it out in system.file" $path) -}}
     {{- end -}}
@@ -154,12 +155,41 @@ are the other services whose databases it uses, each with the role that it needs
   {{- if hasKey $own "serviceAccount" }}{{ $account = $own.serviceAccount.name | default $deployment }}{{ end -}}
   {{- $_ := set $services $name (merge $service (dict
     "path" $path "component" "dispatcher" "deployment" $deployment "account" $account
-    "parts" $parts "webhooks" $webhooks "peers" (omit $peers $name) "hasLogin" (hasKey $table "login")
+    "parts" $parts "inboxSchemas" $inboxSchemas "webhooks" $webhooks "peers" (omit $peers $name)
+    "hasLogin" (hasKey $table "login")
   )) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
 {{- toJson $services -}}
+{{- end -}}
+
+{{/*
+SERVICE, from outbox.services: the most whole seconds that its program may take to stop. Too many cost nothing,
+since a pod ends with its program.
+*/}}
+{{- define "outbox.serviceGrace" -}}
+{{- $variables := .pod.env | default dict -}}
+{{- $longest := 0 -}}
+{{- range $schema, $part := .parts -}}
+  {{- $duration := include "outbox.expand" (list (dig "shutdown-grace" "30s" $part) $variables) -}}
+  {{- if contains "${" $duration -}}
+    {{- fail (printf "the chart must know shutdown-grace of %s: give %s a plain value in `variables`" $.path $duration) -}}
+  {{- end -}}
+  {{- $grace := include "outbox.seconds" (list "shutdown-grace in system.file" $duration) -}}
+  {{- /* An option's variable takes precedence over the file. */ -}}
+  {{- $grace = include "outbox.secondsIfDuration" (get $variables "OUTBOX_SHUTDOWN_GRACE" | toString) | default $grace -}}
+  {{- $longest = max $longest (ceil $grace) -}}
+
+  {{- /* The program lengthens an inbox's default grace period to its timeout. */ -}}
+  {{- if and (has $schema $.inboxSchemas) (eq (float64 $grace) 30.0) -}}
+    {{- $timeout := get $variables "OUTBOX_PUBLISH_TIMEOUT" | default (dig "publish-timeout" "10s" $part) -}}
+    {{- $seconds := include "outbox.expand" (list $timeout $variables) | include "outbox.secondsIfDuration" -}}
+    {{- /* One that only the pod knows may be the maximum, which is half of the longest lease. */ -}}
+    {{- $longest = max $longest (ceil ($seconds | default 1800)) -}}
+  {{- end -}}
+{{- end -}}
+{{- $longest -}}
 {{- end -}}
 
 {{/* (list $ NAME): the `path` and the `database` of a service, as JSON for outbox.login. */}}

@@ -28,15 +28,7 @@
       {{- include "outbox.connectService" (list $ $peer $role $run) }}
     {{- end }}
   {{- end }}
-  {{- $grace := 0 }}
-  {{- range .parts }}
-    {{- $duration := include "outbox.expand" (list (dig "shutdown-grace" "30s" .) $service.pod.env) }}
-    {{- if contains "${" $duration }}
-      {{- fail (printf "the chart must know shutdown-grace of %s: give %s a plain value in `variables`" $service.path $duration) }}
-    {{- end }}
-    {{- $seconds := include "outbox.seconds" (list "shutdown-grace in system.file" $duration) }}
-    {{- $grace = max $grace (ceil $seconds) }}
-  {{- end }}
+  {{- $grace := include "outbox.serviceGrace" $service | atoi }}
   {{- $id := dict "root" $ "component" .component "service" $name "name" .deployment }}
   {{- include "outbox.deployment" (list . $id $run $grace) }}
 
