@@ -4924,9 +4924,30 @@ $function$;
 --- function outbox_set_local(text, text)
 CREATE OR REPLACE FUNCTION outbox_set_local(setting text, value text)
  RETURNS text
- LANGUAGE sql
+ LANGUAGE plpgsql
+ SET search_path TO :"schema", 'pg_temp'
 AS $function$
-    SELECT pg_catalog.set_config(setting, value, true)
+BEGIN
+    IF NOT (has_function_privilege('outbox_apply(text)'::regprocedure, 'EXECUTE')
+        OR has_function_privilege(
+            'outbox_receive_event(text, text, text, text, text, text)'::regprocedure, 'EXECUTE')
+        OR has_function_privilege(
+            'outbox_receive_unhandled_event(text, text, text, text, text, text)'::regprocedure, 'EXECUTE'))
+    THEN
+        RAISE EXCEPTION 'permission denied for function outbox_set_local'
+            USING ERRCODE = 'insufficient_privilege',
+                  HINT = 'Grant this login the role handler or receiver.';
+    END IF;
+
+    IF (setting IN ('client_connection_check_interval', 'idle_in_transaction_session_timeout',
+                    'statement_timeout')) IS NOT TRUE
+    THEN
+        RAISE EXCEPTION 'outbox_set_local does not change this setting: use SET LOCAL'
+            USING ERRCODE = 'insufficient_privilege';
+    END IF;
+
+    RETURN set_config(setting, value, true);
+END
 $function$;
 
 --- function outbox_statement_sees_record(bigint)
@@ -6004,6 +6025,9 @@ REVOKE EXECUTE ON FUNCTION outbox_approve_watermark(text) FROM PUBLIC;
 --- revoke EXECUTE on outbox_audit_advance_ids()
 REVOKE EXECUTE ON FUNCTION outbox_audit_advance_ids() FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_audit_is_kept()
+REVOKE EXECUTE ON FUNCTION outbox_audit_is_kept() FROM PUBLIC;
+
 --- grant EXECUTE on outbox_audited_source()
 GRANT EXECUTE ON FUNCTION outbox_audited_source() TO PUBLIC;
 
@@ -6103,6 +6127,9 @@ REVOKE EXECUTE ON FUNCTION outbox_forget_traits() FROM PUBLIC;
 --- revoke EXECUTE on outbox_guard_in_time(text)
 REVOKE EXECUTE ON FUNCTION outbox_guard_in_time(text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_guard_insert()
+REVOKE EXECUTE ON FUNCTION outbox_guard_insert() FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_has_arrival(timestamp with time zone)
 REVOKE EXECUTE ON FUNCTION outbox_has_arrival(timestamp with time zone) FROM PUBLIC;
 
@@ -6157,11 +6184,17 @@ REVOKE EXECUTE ON FUNCTION outbox_may_precede(outbox_incoming, bigint, bigint, t
 --- revoke EXECUTE on outbox_move_refusal(record, text)
 REVOKE EXECUTE ON FUNCTION outbox_move_refusal(record, text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_new_message_insert()
+REVOKE EXECUTE ON FUNCTION outbox_new_message_insert() FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_note_answer(integer, text, timestamp with time zone)
 REVOKE EXECUTE ON FUNCTION outbox_note_answer(integer, text, timestamp with time zone) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_note_watermark(integer, text, timestamp with time zone)
 REVOKE EXECUTE ON FUNCTION outbox_note_watermark(integer, text, timestamp with time zone) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_other_server()
+REVOKE EXECUTE ON FUNCTION outbox_other_server() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_owe(text[], text[], text[], bigint[], text)
 REVOKE EXECUTE ON FUNCTION outbox_owe(text[], text[], text[], bigint[], text) FROM PUBLIC;
@@ -6385,6 +6418,9 @@ REVOKE EXECUTE ON FUNCTION outbox_suspend_consumer(integer, text, timestamp with
 --- revoke EXECUTE on outbox_test_request(text, text, text, jsonb, jsonb, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_test_request(text, text, text, jsonb, jsonb, text, text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_truncate()
+REVOKE EXECUTE ON FUNCTION outbox_truncate() FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_unapplied(bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_unapplied(bigint[]) FROM PUBLIC;
 
@@ -6399,6 +6435,9 @@ REVOKE EXECUTE ON FUNCTION outbox_unskip(bigint, text, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_unskip_obstacle(bigint)
 REVOKE EXECUTE ON FUNCTION outbox_unskip_obstacle(bigint) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_wake()
+REVOKE EXECUTE ON FUNCTION outbox_wake() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_with_cause(jsonb, text)
 REVOKE EXECUTE ON FUNCTION outbox_with_cause(jsonb, text) FROM PUBLIC;

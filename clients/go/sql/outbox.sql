@@ -102,8 +102,8 @@ BEGIN
         RAISE EXCEPTION 'outbox_migrations is empty, and schema % matches no version of the '
             'outbox: load a complete dump, including functions, or copy the rows of '
             'outbox_migrations from the original database', current_schema();
-    ELSIF installed > 50 THEN
-        RAISE EXCEPTION 'outbox_migrations is empty, and schema version % is newer than 50: '
+    ELSIF installed > 51 THEN
+        RAISE EXCEPTION 'outbox_migrations is empty, and schema version % is newer than 51: '
             'migrate with the newer program', installed;
     END IF;
 
@@ -159,7 +159,8 @@ BEGIN
         (47, 'leases and losses', '8a6d24c085062ff12bb40c276e2ce5cdbf3960501ed4fce0c50749e25881085cccfd33067912c8fd9d736ba6ea839288'),
         (48, 'readers', 'd9d9fe06b7b0fa589b2f502d370703c65626fc9b3230bf743befa080fd558890bf75470049f442be7bd0fd625de8b24d'),
         (49, 'named leases', '3e5b1aa39cc31ecd29c7641f24203afeca1b8918ad74b1d7a4b841ae58dcb212a58cb4b6511ffe0865547604f5e0877a'),
-        (50, 'schedules', '03bf5900308bc58413bc43ae83581a262ab976413426b0998bd53823f128408e0b879b7c9aae5db627ac4a37025390e5')
+        (50, 'schedules', '03bf5900308bc58413bc43ae83581a262ab976413426b0998bd53823f128408e0b879b7c9aae5db627ac4a37025390e5'),
+        (51, 'public functions', '5a56c3f7d2e38023f339ca1bcf0f52787fc8aceff3ede2482ff39d6165be3e5f38c2353a408e3a044f8798745b7a3bdb')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -254,7 +255,7 @@ END IF;
 -- Apply the missing migrations, and record them as `outbox migrate` does.
 DECLARE
     -- A client package lowers this, so that a committed migration always installs the same version.
-    last_version CONSTANT integer := 50;
+    last_version CONSTANT integer := 51;
     draws_source CONSTANT boolean := to_regclass('outbox') IS NULL AND last_version >= 43;
     migration record;
     is_intact boolean;
@@ -12675,6 +12676,78 @@ BEGIN
         WHERE p.oid = 'outbox_effects'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
         EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_lease_schedule, outbox_save_schedule TO %s', grantee);
+    END LOOP;
+END
+$$;
+$outbox_sql$),
+
+(51, 'public functions', '5a56c3f7d2e38023f339ca1bcf0f52787fc8aceff3ede2482ff39d6165be3e5f38c2353a408e3a044f8798745b7a3bdb',
+'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 51;',
+$outbox_sql$-- Closes what every role could do through the functions that PUBLIC may execute.
+
+-- These run with their owner's privileges, so a role that attached one to a temporary table of its own
+-- could enqueue or write the audit log. A trigger needs the privilege only when it is created, and
+-- `migrate --roles` has always revoked it.
+REVOKE ALL ON FUNCTION outbox_audit_is_kept, outbox_guard_insert, outbox_new_message_insert,
+    outbox_other_server, outbox_truncate, outbox_wake FROM PUBLIC;
+
+-- `make migration` generates the rest from migrations/functions. Do not edit it here.
+
+-- RDS Proxy pins a connection that sends SET or set_config, but not one that calls a function.
+--
+-- A data API offers this function to anonymous callers, and keeps their identity in settings. So it
+-- changes only the settings that a Rust service needs, and only for a role that handles or receives.
+-- Its callers have no grant on it, so it checks that for itself.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_set_local(setting text, value text) RETURNS text
+LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+BEGIN
+    IF NOT (has_function_privilege('outbox_apply(text)'::regprocedure, 'EXECUTE')
+        OR has_function_privilege(
+            'outbox_receive_event(text, text, text, text, text, text)'::regprocedure, 'EXECUTE')
+        OR has_function_privilege(
+            'outbox_receive_unhandled_event(text, text, text, text, text, text)'::regprocedure, 'EXECUTE'))
+    THEN
+        RAISE EXCEPTION 'permission denied for function outbox_set_local'
+            USING ERRCODE = 'insufficient_privilege',
+                  HINT = 'Grant this login the role handler or receiver.';
+    END IF;
+
+    IF (setting IN ('client_connection_check_interval', 'idle_in_transaction_session_timeout',
+                    'statement_timeout')) IS NOT TRUE
+    THEN
+        RAISE EXCEPTION 'outbox_set_local does not change this setting: use SET LOCAL'
+            USING ERRCODE = 'insufficient_privilege';
+    END IF;
+
+    RETURN set_config(setting, value, true);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_set_local IS
+    'Internal: sets one of three timeouts until the transaction ends, for a role that handles or receives';
+
+-- The owner of the tables owns each new function. A function that runs with its owner's privileges,
+-- or has a search_path, finds only the objects of this schema.
+DO $$
+DECLARE
+    schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
+    owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
+    created CONSTANT name[] := '{}';
+    replaced CONSTANT name[] := '{
+        outbox_set_local}';
+    name text;
+BEGIN
+    FOREACH name IN ARRAY created LOOP
+        EXECUTE format('ALTER FUNCTION %I OWNER TO %s', name, owner);
+    END LOOP;
+    FOR name IN
+        SELECT p.proname FROM pg_proc AS p
+        WHERE p.pronamespace = schema AND p.proname = ANY (created || replaced)
+          AND (p.prosecdef OR p.proconfig::text LIKE '%search_path=%')
+    LOOP
+        EXECUTE format('ALTER FUNCTION %I SET search_path = %s, pg_temp', name, schema);
     END LOOP;
 END
 $$;
