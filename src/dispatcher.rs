@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The claimer reserves capacity in rows and bytes before each claim. A row keeps its share until it
-//! leaves `processing` or is left for its lease to expire, so no channel can fill up.
+//! leaves `processing` or is left for its lease to expire, so what a dispatcher holds is bounded.
 //!
 //! Each row belongs to one lane, and each lane to one stage. A lane has at most one request in
 //! flight, with one message or up to `group_batching` consecutive ones.
@@ -372,7 +372,8 @@ async fn grace(stop: &CancellationToken, health: &Health, grace: Duration) {
 
 /// The destination of each aggregate type (`None`: of all), as far as the publisher knows in advance.
 fn routes_of(publisher: &impl Publisher) -> Vec<(Option<String>, Destination)> {
-    let routes = publisher.destinations().into_iter().flat_map(|to| match publisher.aggregate_types(&to) {
+    let destinations = publisher.destinations().into_iter().filter(|to| to.event_type().is_none());
+    let routes = destinations.flat_map(|to| match publisher.aggregate_types(&to) {
         None => vec![(None, to)],
         Some(types) => types.into_iter().map(|aggregate_type| (Some(aggregate_type), to.clone())).collect(),
     });

@@ -54,13 +54,50 @@ pub struct Destination(Arc<Names>);
 struct Names {
     name: Box<str>,
     label: Box<str>,
+    /// Set if it takes one event type of another destination, which is the first of the two.
+    selection: Option<(Destination, SelectedEventType)>,
+}
+
+/// An event type that has a destination of its own, with its own limit and circuit breaker.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct SelectedEventType {
+    pub(crate) aggregate_type: String,
+    pub(crate) event_type: String,
+    /// Its requests in flight. `None`: the dispatcher's `concurrency`.
+    pub(crate) concurrency: Option<u32>,
+}
+
+impl SelectedEventType {
+    pub(crate) fn has(&self, message: &Message) -> bool {
+        self.event_type == message.event_type && self.aggregate_type == message.aggregate_type
+    }
 }
 
 impl Destination {
     /// Creates a destination with this name.
     #[must_use]
     pub fn new(name: &str) -> Self {
-        Self(Arc::new(Names { name: name.into(), label: label(name).into() }))
+        Self(Arc::new(Names { name: name.into(), label: label(name).into(), selection: None }))
+    }
+
+    /// A destination for one event type of this one, such as `handler:order.OrderPlaced`.
+    ///
+    /// Only this dispatcher's limits, breakers and metrics tell the two apart. To the database, an aggregate
+    /// type has one destination: route leases, holds and a done message all name the [route](Self::route).
+    pub(crate) fn for_event_type(&self, selected: SelectedEventType) -> Self {
+        let name = format!("{}:{}.{}", self.label(), selected.aggregate_type, selected.event_type);
+        let selection = Some((self.clone(), selected));
+        Self(Arc::new(Names { label: name.as_str().into(), name: name.into(), selection }))
+    }
+
+    /// The event type that selects it, if one does.
+    pub(crate) fn event_type(&self) -> Option<&SelectedEventType> {
+        self.0.selection.as_ref().map(|(_, selected)| selected)
+    }
+
+    /// The destination of its whole aggregate type: itself, unless an event type selects it.
+    pub(crate) fn route(&self) -> &Self {
+        self.0.selection.as_ref().map_or(self, |(route, _)| route)
     }
 
     /// The name.

@@ -1,7 +1,8 @@
 //! Backpressure: the rows and bytes that a dispatcher may hold, from a claim until its finalize.
 //!
 //! The capacity is three batches of rows and two batches of bytes. With two batches of rows, claims and
-//! finalizes would alternate instead of overlapping.
+//! finalizes would alternate instead of overlapping. An event type with a destination of its own has its own
+//! rows beside those.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -76,9 +77,7 @@ pub(super) struct ReservedCapacity {
 /// One row's capacity, which is freed on drop.
 #[derive(Debug)]
 pub(super) struct CapacityPermit {
-    #[expect(dead_code, reason = "given back when this is dropped")]
     row: Option<OwnedSemaphorePermit>,
-    #[expect(dead_code, reason = "given back when this is dropped")]
     units: Option<OwnedSemaphorePermit>,
     claimed: ClaimedCount,
     gauge: Gauge,
@@ -119,7 +118,7 @@ impl Capacity {
         }
     }
 
-    /// More than all rows, so that no channel between the stages fills up.
+    /// More than all of these rows, so that a channel between the stages fills up only with an event type's own.
     pub(super) const fn channel_size(&self) -> usize {
         ((BATCHES + 1) * self.batch_rows) as usize
     }
@@ -200,6 +199,16 @@ impl ReservedCapacity {
                 }
             })
             .collect()
+    }
+}
+
+impl CapacityPermit {
+    /// Gives the row and its bytes back to the dispatcher, if one of these rows is free to take their place.
+    pub(super) fn exchange_for(&mut self, rows: &Arc<Semaphore>) {
+        if let Ok(row) = Arc::clone(rows).try_acquire_owned() {
+            self.row = Some(row);
+            self.units = None;
+        }
     }
 }
 

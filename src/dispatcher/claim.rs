@@ -12,6 +12,7 @@
 //! That saves a hot aggregate the wait for a new claim. It does not renew any lease.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -22,11 +23,11 @@ use tokio_util::sync::CancellationToken;
 use self::extender::{Extender, ExtensionPlan};
 use self::polling::NextStep;
 use self::prefetch::ClaimBudget;
-use self::request::{Claim, ClaimRequest, Look};
+use self::request::{Claim, ClaimRequest, Look, QueueOf};
 use self::statements::ClaimFindings;
 use self::tuning::{ClaimTuning, FinishedClaim};
 use super::capacity::{Capacity, PublishLoad, ReservedCapacity};
-use super::destination::{Admission, PROBE_ROWS};
+use super::destination::{Admission, Destinations, PROBE_ROWS, PublishTarget};
 use super::lane::Lane;
 use super::shared::SharedState;
 use super::tasks::recovery::LostClaims;
@@ -49,6 +50,7 @@ pub(crate) mod request;
 pub(crate) mod runs;
 pub(crate) mod statements;
 mod tuning;
+mod turns;
 
 /// The maximum pause after a claim that saw only blocked rows. The pause is as long as that claim took.
 const MAX_PAUSE: Duration = Duration::from_millis(10);
@@ -61,6 +63,8 @@ pub(super) struct Claimer {
     capacity: Capacity,
     load: watch::Receiver<PublishLoad>,
     to_publish_stage: mpsc::Sender<Vec<Lane>>,
+    /// The route of each event type that has a destination of its own.
+    event_type_queues: Vec<QueueOf>,
 
     tuning: ClaimTuning,
     extender: Extender,
@@ -102,6 +106,7 @@ impl Claimer {
             capacity,
             load,
             to_publish_stage,
+            event_type_queues: event_type_queues(&shared.destinations),
             extender: Extender::new(&shared.config),
             is_extensions_turn: false,
             server: ServerStart::default(),
@@ -160,7 +165,7 @@ impl Claimer {
         let look = self.tuning.next_look(&clearance.admission, &clearance.budget, self.capacity.claim_rows());
         let request = self.request(&reserved, look, &clearance);
 
-        let may_extend = self.is_extensions_turn && !clearance.admission.probes;
+        let may_extend = self.is_extensions_turn && !clearance.admission.probes && !self.tuning.is_own_claim();
         let extension = if may_extend { self.extender.plan(self.load().per_message, reserved.rows()) } else { None };
         self.is_extensions_turn = extension.is_none();
 
@@ -196,15 +201,14 @@ impl Claimer {
                 return Ok(None);
             }
         };
-        admission.except.extend_from_slice(types_in_conflict);
+        admission.except.extend(self.shared.destinations.with_event_types(types_in_conflict));
 
         // A handler gets only what it can start soon.
         self.tuning.set_claiming(true);
-        let budget = self.tuning.budget();
-        if budget.excluded.full.is_all() {
+        let Some(budget) = self.tuning.budget() else {
             wait(&self.shared, stop, self.shared.wakeup.pause(self.shared.config.poll_interval)).await;
             return Ok(None);
-        }
+        };
 
         Ok(Some(Clearance { route, admission, budget }))
     }
@@ -223,7 +227,7 @@ impl Claimer {
             fill_up_to: reserved.fill_up_to(),
             look,
             except: [&admission.except, &route.left_to_others, budget.excluded.full.names()].concat(),
-            queues: self.shared.queues.clone(),
+            queues: [self.shared.queues.as_slice(), &self.event_type_queues].concat(),
         }
     }
 
@@ -400,6 +404,15 @@ impl Claimer {
             self.consecutive_failures = 0;
         }
     }
+}
+
+fn event_type_queues(destinations: &Destinations) -> Vec<QueueOf> {
+    let selected = destinations.all().into_iter().filter(|target| target.is_for_event_type());
+    let queue_of = |target: Arc<PublishTarget>| QueueOf {
+        aggregate_type: target.types.names().first().cloned(),
+        queue: target.destination.route().label().to_owned(),
+    };
+    selected.map(queue_of).collect()
 }
 
 /// Waits for `until`, for the shutdown, or for the end of a destination's pause.

@@ -8,11 +8,11 @@ use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 use self::attribution::{Attribution, FinishedRequest, Judgement, RequestHistory};
-use self::bottleneck::BottleneckMeter;
+use self::bottleneck::{BottleneckMeter, FailureRun};
 use self::breaker::{Breaker, BreakerSignal, BreakerTransition, SendAccess};
 use self::limit::{ConcurrencyLimit, RequestEnding};
 use self::outages::{Outage, Outages};
-use self::policy::{Concurrency, Policy, TypeSet};
+use self::policy::{Concurrency, Policy, Prefetch, TypeSet};
 use self::retries::{Finished, Retries, RetryBudget, RetryStart};
 use crate::message::Message;
 use crate::model::backoff::Backoff;
@@ -61,8 +61,13 @@ pub(super) struct Destinations {
 pub(super) struct PublishTarget {
     pub(super) destination: Destination,
     pub(super) policy: Policy,
-    /// The aggregate types that go there.
+    /// The aggregate types that go there, or its one event type.
     pub(super) types: TypeSet,
+    /// The event types among those that have destinations of their own.
+    selected_types: TypeSet,
+    /// The aggregate types of its [route](Destination::route).
+    pub(super) route_types: TypeSet,
+    pub(super) max_concurrency: u32,
     state: Mutex<PublishTargetState>,
     outages: Arc<Outages>,
     overloaded: LogRateLimiter,
@@ -80,7 +85,10 @@ struct PublishTargetState {
     last_decrease: Option<(DecreaseCause, Instant)>,
     /// Whether the claimer has more to claim for it.
     awaits_claim: bool,
-    bottleneck: BottleneckMeter,
+    in_flight: usize,
+    /// Only for a handler.
+    bottleneck: Option<BottleneckMeter>,
+    failures: FailureRun,
     /// The destination asked for no requests before this.
     paused_until: Option<Instant>,
 }
@@ -97,7 +105,7 @@ pub(super) struct DestinationDemand {
 /// What may be claimed.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Admission {
-    /// Nothing of these aggregate types.
+    /// Nothing of these types, which are names of a [`TypeSet`].
     pub(super) except: Vec<String>,
     /// A breaker has just turned half open, so a few candidates from the front are enough.
     pub(super) probes: bool,
@@ -152,58 +160,76 @@ impl Destinations {
     /// Chooses the destination's policy when it is first met.
     pub(super) fn target(&self, destination: &Destination, publisher: &impl Publisher) -> Arc<PublishTarget> {
         let mut targets = lock(&self.targets);
-        let target = targets.entry(destination.clone()).or_insert_with(|| {
-            let policy = Policy::of(publisher, destination);
-            let now = Instant::now();
-            let pool_size = publisher.pool_size(destination).unwrap_or(u32::MAX);
-            let max_concurrency = match policy.concurrency {
-                // Further requests would only queue for a connection, while their timeout runs.
-                Concurrency::Fixed => self.max_concurrency.min(pool_size),
-                Concurrency::Adaptive => self.max_concurrency,
-            };
-
-            let state = PublishTargetState {
-                breaker: Breaker::new(self.pause, max_concurrency, now),
-                retries: Retries::new(self.pause, self.publish_timeout, pool_size as usize, now),
-                attribution: Attribution::new(policy.attribution, self.pause, self.max_defer_age, now),
-                limit: (policy.concurrency == Concurrency::Adaptive).then(|| {
-                    ConcurrencyLimit::new(self.max_concurrency as usize, self.publish_timeout, now, since_epoch())
-                        .with_min(self.min_concurrency as usize)
-                }),
-                last_decrease: None,
-                awaits_claim: false,
-                bottleneck: BottleneckMeter::new(now),
-                paused_until: None,
-            };
-            metrics::queue_known(destination.label());
-            state.export(destination, now);
-            Arc::new(PublishTarget {
-                destination: destination.clone(),
-                policy,
-                types: TypeSet::new(publisher.aggregate_types(destination)),
-                state: Mutex::new(state),
-                outages: Arc::clone(&self.outages),
-                overloaded: LogRateLimiter::default(),
-                decreased: LogRateLimiter::default(),
-            })
-        });
+        let target =
+            targets.entry(destination.clone()).or_insert_with(|| Arc::new(self.new_target(destination, publisher)));
         Arc::clone(target)
+    }
+
+    fn new_target(&self, destination: &Destination, publisher: &impl Publisher) -> PublishTarget {
+        let policy = Policy::of(publisher, destination);
+        let now = Instant::now();
+
+        let pool_size = publisher.pool_size(destination).unwrap_or(u32::MAX);
+        let configured = destination.event_type().and_then(|it| it.concurrency).unwrap_or(self.max_concurrency);
+        let max_concurrency = match policy.concurrency {
+            // Further requests would only queue for a connection, while their timeout runs.
+            Concurrency::Fixed => configured.min(pool_size),
+            Concurrency::Adaptive => configured,
+        };
+
+        let state = PublishTargetState {
+            breaker: Breaker::new(self.pause, max_concurrency, now),
+            retries: Retries::new(self.pause, self.publish_timeout, pool_size as usize, now),
+            attribution: Attribution::new(policy.attribution, self.pause, self.max_defer_age, now),
+            limit: (policy.concurrency == Concurrency::Adaptive).then(|| {
+                ConcurrencyLimit::new(max_concurrency as usize, self.publish_timeout, now, since_epoch())
+                    .with_min(self.min_concurrency as usize)
+            }),
+            last_decrease: None,
+            awaits_claim: false,
+            in_flight: 0,
+            bottleneck: (policy.prefetch == Prefetch::Slots).then(|| BottleneckMeter::new(now)),
+            failures: FailureRun::default(),
+            paused_until: None,
+        };
+        metrics::queue_known(destination.label());
+        state.export(destination, now);
+
+        let route_types = TypeSet::new(publisher.aggregate_types(destination.route()));
+        let mut selected_types = TypeSet::default();
+        for other in publisher.destinations().iter().filter(|other| other.route() == destination) {
+            selected_types.add(&other.event_type().map(TypeSet::of_event_type).unwrap_or_default());
+        }
+
+        PublishTarget {
+            destination: destination.clone(),
+            policy,
+            types: destination.event_type().map_or_else(|| route_types.clone(), TypeSet::of_event_type),
+            selected_types,
+            route_types,
+            max_concurrency,
+            state: Mutex::new(state),
+            outages: Arc::clone(&self.outages),
+            overloaded: LogRateLimiter::default(),
+            decreased: LogRateLimiter::default(),
+        }
     }
 
     pub(super) fn all(&self) -> Vec<Arc<PublishTarget>> {
         lock(&self.targets).values().cloned().collect()
     }
 
-    /// The limit and the bottleneck of each destination whose concurrency is adaptive.
+    /// The limit and the bottleneck of each of a handler's destinations.
     pub(super) fn handler_loads(&self) -> Vec<HandlerLoad> {
         let now = Instant::now();
         let load = |target: Arc<PublishTarget>| {
             let state = lock(&target.state);
-            state.limit.is_some().then(|| HandlerLoad {
+            state.bottleneck.as_ref().map(|bottleneck| HandlerLoad {
                 handler: target.destination.label().to_owned(),
                 limit: state.slots(now),
-                maximum: self.max_concurrency,
-                time_shares: state.bottleneck.shares(now),
+                maximum: target.max_concurrency,
+                time_shares: bottleneck.shares(now),
+                failing: state.failures.report(now).filter(|_| target.is_for_event_type()),
                 last_decrease: state
                     .last_decrease
                     .map(|(cause, at)| Decrease { cause, age_seconds: (now - at).as_secs() }),
@@ -217,6 +243,17 @@ impl Destinations {
         let mut types = TypeSet::default();
         self.all().iter().filter(|target| applies(&target.policy)).for_each(|target| types.add(&target.types));
         types
+    }
+
+    /// The names of these aggregate types, and of their event types that have destinations of their own.
+    pub(super) fn with_event_types(&self, aggregate_types: &[String]) -> Vec<String> {
+        let mut names = aggregate_types.to_vec();
+        for target in lock(&self.targets).values() {
+            if target.destination.event_type().is_some_and(|it| aggregate_types.contains(&it.aggregate_type)) {
+                names.extend_from_slice(target.types.names());
+            }
+        }
+        names
     }
 
     /// What may be claimed now, or else the time before which nothing may be.
@@ -236,7 +273,7 @@ impl Destinations {
                     admission.probes = true;
                     state.export(&target.destination, now);
                 }
-            } else if target.types.is_all() {
+            } else if target.types.is_all() && target.selected_types.is_empty() {
                 nothing_before = nothing_before.max(state.admits_again_at());
             } else {
                 admission.except.extend_from_slice(target.types.names());
@@ -259,7 +296,7 @@ impl Destinations {
     pub(super) fn claimed(&self, messages: &[Message], until: Instant) {
         for target in lock(&self.targets).values() {
             let mut state = lock(&target.state);
-            if state.breaker.wants_candidates() && messages.iter().any(|message| target.types.contains(message)) {
+            if state.breaker.wants_candidates() && messages.iter().any(|message| target.takes(message)) {
                 state.breaker.claimed(until);
             }
             state.retries.claimed(messages, until);
@@ -298,14 +335,16 @@ impl PublishTargetState {
     }
 
     fn update_bottleneck(&mut self, now: Instant) {
-        let Some(limit) = &self.limit else { return };
-        let has_room = matches!(self.access(now), SendAccess::Concurrency(slots) if limit.in_flight() < slots);
+        let has_room = matches!(self.access(now), SendAccess::Concurrency(slots) if self.in_flight < slots);
         let bottleneck = if has_room && self.paused_until.is_none() {
             self.awaits_claim.then_some(Bottleneck::Database)
         } else {
             Some(Bottleneck::Handler)
         };
-        self.bottleneck.set(bottleneck, now);
+
+        if let Some(meter) = &mut self.bottleneck {
+            meter.set(bottleneck, now);
+        }
     }
 
     fn export(&self, destination: &Destination, now: Instant) {
@@ -319,6 +358,28 @@ impl PublishTargetState {
 }
 
 impl PublishTarget {
+    /// Whether this is the message's destination.
+    pub(super) fn takes(&self, message: &Message) -> bool {
+        self.types.contains(message) && !self.selected_types.contains(message)
+    }
+
+    /// Whether it is [selected by an event type](Destination::for_event_type).
+    pub(super) fn is_for_event_type(&self) -> bool {
+        self.destination.event_type().is_some()
+    }
+
+    /// How many lanes may wait for one of these slots, if that does not depend on the latency. A quarter bridges
+    /// a claim, and leaves little to wait behind a provider that starts to hang.
+    pub(super) fn fixed_prefetch(&self, slots: usize) -> Option<usize> {
+        self.is_for_event_type().then_some(slots.div_ceil(4))
+    }
+
+    /// How many lanes it may have in all, if that number is fixed. Further ones wait in the table.
+    pub(super) fn max_lanes(&self, now: Instant) -> Option<usize> {
+        let slots = self.is_for_event_type().then(|| lock(&self.state).slots(now))?;
+        self.fixed_prefetch(slots).map(|ahead| slots + ahead)
+    }
+
     /// Whether its lanes must be released.
     pub(super) fn is_open(&self) -> bool {
         lock(&self.state).breaker.is_open()
@@ -406,6 +467,7 @@ impl PublishTarget {
         if let Some(limit) = &mut state.limit {
             limit.request_starts(now);
         }
+        state.in_flight += 1;
         let is_probe = state.breaker.request_starts();
         let retry = sent.first().and_then(|head| state.retries.request_starts(head, now));
         state.update_bottleneck(now);
@@ -417,15 +479,18 @@ impl PublishTarget {
     pub(super) fn responded(&self, start: &mut RequestStart, outcomes: &[Outcome], replies: &[Reply]) {
         let mut state = lock(&self.state);
         let now = Instant::now();
+        state.in_flight -= 1;
+        state.failures.note(outcomes, now);
         if let Some(retry) = start.retry {
             state.retries.responded(retry);
         }
 
-        let Some(limit) = &mut state.limit else { return };
-        let ending = RequestEnding::of(outcomes, replies, self.policy.is_in_process());
-        start.met_overload = limit.request_ends(start.started, ending, now);
-        if let Some(cause) = limit.take_decrease() {
-            self.record_decrease(&mut state, cause, now);
+        if let Some(limit) = &mut state.limit {
+            let ending = RequestEnding::of(outcomes, replies, self.policy.is_in_process());
+            start.met_overload = limit.request_ends(start.started, ending, now);
+            if let Some(cause) = limit.take_decrease() {
+                self.record_decrease(&mut state, cause, now);
+            }
         }
         state.update_bottleneck(now);
     }

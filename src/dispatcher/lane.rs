@@ -126,6 +126,10 @@ impl Lane {
         self.waiting.front().map(|claimed| &claimed.message)
     }
 
+    pub(super) fn claimed_head(&mut self) -> Option<&mut ClaimedMessage> {
+        self.waiting.front_mut()
+    }
+
     /// Takes the message to send next; the lane continues only after everything taken was published.
     pub(super) fn take_head(&mut self) -> Option<ClaimedMessage> {
         self.waiting.pop_front()

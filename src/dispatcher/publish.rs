@@ -178,6 +178,9 @@ impl<P: Publisher> PublishStage<P> {
             for claimed in lane.take_tail() {
                 self.verdicts.release(claimed).await;
             }
+        } else if target.max_lanes(Instant::now()).is_some_and(|max| self.ready.count_all(&target) >= max) {
+            // A shared claim is not limited for this destination.
+            return self.verdicts.release_lanes([lane]).await;
         }
         self.ready.push(&target, lane);
     }
@@ -355,7 +358,8 @@ impl<P: Publisher> PublishStage<P> {
 
         // An open breaker delays the retry by itself.
         let wait = if target.is_open() { Duration::ZERO } else { self.config.patience.backoff.base };
-        let terms = SettlementTerms { queue: Some(label.into()), retry: target.policy.retry, wait, has_runs };
+        let queue = Some(target.destination.route().label().into());
+        let terms = SettlementTerms { queue, retry: target.policy.retry, wait, has_runs };
 
         // A broker's responses are large enough without gathering, and its claims wait for their capacity.
         let may_gather = target.policy.prefetch == Prefetch::Slots && self.ready.has_backlog(&target);

@@ -71,6 +71,14 @@ pub(crate) struct Decrease {
     pub(crate) age_seconds: u64,
 }
 
+/// The calls for one event type that have all failed or been deferred, since its last success.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FailingCalls {
+    pub(crate) calls: u64,
+    /// Since the first of them, as of the dispatcher's report.
+    pub(crate) age_seconds: u64,
+}
+
 /// One dispatcher's view of one handler.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HandlerLoad {
@@ -78,9 +86,11 @@ pub(crate) struct HandlerLoad {
     pub(crate) handler: String,
     /// The requests that may be in flight now.
     pub(crate) limit: usize,
-    /// The value of `--concurrency`.
+    /// The value of `--concurrency`, or an event type's own limit.
     pub(crate) maximum: u32,
     pub(crate) time_shares: Shares,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_decrease: Option<Decrease>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) failing: Option<FailingCalls>,
 }

@@ -354,7 +354,18 @@ fn handlers_text(reports: &[HandlerReport]) -> String {
             decrease.cause.explanation()
         ))
     });
-    table + &decreases.collect::<String>()
+    let failures = reports.iter().filter_map(|HandlerReport { dispatcher, load, .. }| {
+        let failing = load.failing?;
+        Some(format!(
+            "\nthe last {} calls of {} at {} have all failed or been deferred, for {}: see `outbox blocked`",
+            failing.calls,
+            exact_name(&load.handler),
+            one_line(dispatcher),
+            age(failing.age_seconds as f64),
+        ))
+    });
+
+    table + &decreases.chain(failures).collect::<String>()
 }
 
 fn failing(messages: &[Failing]) -> String {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::dispatcher::destination::policy::{Prefetch, TypeSet};
 use crate::dispatcher::destination::retries::{EventTypes, RetryBudget};
-use crate::dispatcher::destination::{DestinationDemand, Destinations, PublishTarget};
+use crate::dispatcher::destination::{DestinationDemand, PublishTarget};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::config::DispatcherConfig;
@@ -72,14 +72,18 @@ impl Exclusion {
 }
 
 impl ClaimBudget {
+    pub(super) fn restricts_retries(&self) -> bool {
+        self.is_limited_for_retries || !self.excluded.retries.is_empty()
+    }
+
     fn limit_rows(&mut self, rows: usize) {
         self.rows = self.rows.min(u32::try_from(rows).unwrap_or(u32::MAX));
     }
 }
 
 impl PrefetchLimiter {
-    pub(super) fn new(destinations: &Destinations) -> Self {
-        let targets = destinations.all();
+    /// For claims that these destinations share.
+    pub(super) fn new(targets: Vec<Arc<PublishTarget>>) -> Self {
         let is_only_destination = targets.len() == 1;
         let limited = targets.into_iter().filter(|target| target.policy.prefetch == Prefetch::Slots);
         let each = limited.map(|target| LimitedDestination {
@@ -109,7 +113,8 @@ impl PrefetchLimiter {
                 continue;
             };
             let latency = latency.unwrap_or(RUN).max(Duration::from_millis(1));
-            let ahead = slots * prefetch.div_duration_f64(latency) as usize;
+            let ahead = limited.target.fixed_prefetch(slots);
+            let ahead = ahead.unwrap_or(slots * prefetch.div_duration_f64(latency) as usize);
             let free = (slots + ahead).saturating_sub(Arc::strong_count(&limited.lanes) - 1);
             let within_lease = (config.start_within() / 2).div_duration_f64(latency + prefetch);
             let run_length = RUN.div_duration_f64(latency).min(within_lease) as u32;
@@ -154,7 +159,7 @@ impl PrefetchLimiter {
 
     /// Whether the lane of this message is worth extending, if its claim has this many heads.
     pub(super) fn may_extend(&self, message: &Message, heads: usize) -> bool {
-        self.each.iter().all(|limited| heads <= limited.max_extended_lanes || !limited.target.types.contains(message))
+        self.each.iter().all(|limited| heads <= limited.max_extended_lanes || !limited.target.takes(message))
     }
 
     /// Tells the destinations whether more is about to be claimed for them.
@@ -165,10 +170,10 @@ impl PrefetchLimiter {
     }
 
     /// Notes whose messages a claim found.
-    pub(super) fn claimed(&mut self, messages: &[Message], except: &[String]) {
+    pub(super) fn claimed(&mut self, messages: &[&Message], except: &[String]) {
         for LimitedDestination { target, is_idle, .. } in &mut self.each {
             let was_excepted = target.types.names().iter().any(|name| except.contains(name));
-            let was_found = messages.iter().any(|message| target.types.contains(message));
+            let was_found = messages.iter().any(|message| target.takes(message));
             *is_idle = !(was_excepted || was_found || messages.is_empty());
         }
     }
@@ -176,7 +181,7 @@ impl PrefetchLimiter {
     /// Counts these lanes until they end.
     pub(super) fn count(&self, lanes: &mut [Lane]) {
         for LimitedDestination { target, lanes: counter, retry_lanes, .. } in &self.each {
-            for lane in lanes.iter_mut().filter(|lane| lane.head().is_some_and(|head| target.types.contains(head))) {
+            for lane in lanes.iter_mut().filter(|lane| lane.head().is_some_and(|head| target.takes(head))) {
                 let is_retry = lane.head().is_some_and(|head| head.first_tried.is_some());
                 lane.counter = Some(Arc::clone(counter));
                 lane.retry_counter = is_retry.then(|| Arc::clone(retry_lanes));

@@ -26,7 +26,7 @@ pub struct ClaimRequest {
     pub fill_up_to: u32,
     /// Which due rows to scan.
     pub look: Look,
-    /// Aggregate types to exclude.
+    /// Aggregate types to exclude. An event type with a destination of its own needs its own name here.
     pub except: Vec<String>,
     /// The destination of each aggregate type, to which holds apply.
     pub queues: Vec<QueueOf>,
@@ -44,7 +44,7 @@ impl ClaimRequest {
 /// The queue of an aggregate type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueOf {
-    /// `None`: every aggregate type.
+    /// `None`: every aggregate type. It can also be the name of one event type within one.
     pub aggregate_type: Option<String>,
     /// The destination's label.
     pub queue: String,

@@ -14,10 +14,11 @@ use tokio::time::Instant;
 
 use super::cursor::Cursor;
 use super::polling::{ClaimObservation, NextStep, Polling};
-use super::prefetch::{ClaimBudget, Exclusion, PrefetchLimiter};
+use super::prefetch::{ClaimBudget, Exclusion};
 use super::request::{Claim, ClaimRequest, Look};
 use super::runs::RunShare;
 use super::statements::{ClaimFindings, ClaimOptions};
+use super::turns::{ClaimTurns, TurnResult};
 use crate::dispatcher::capacity::{Capacity, PublishLoad, WriteUrgency};
 use crate::dispatcher::destination::Admission;
 use crate::dispatcher::destination::policy::{Expiry, Identity, Packing};
@@ -36,7 +37,7 @@ pub(super) struct ClaimTuning {
     excluded: Exclusion,
     other_cursors: HashMap<Exclusion, Cursor>,
     polling: Polling,
-    prefetch: PrefetchLimiter,
+    turns: ClaimTurns,
     run_share: RunShare,
     options: ClaimOptions,
     may_delay_results: watch::Sender<bool>,
@@ -82,16 +83,21 @@ impl ClaimTuning {
             excluded: Exclusion::default(),
             other_cursors: HashMap::new(),
             polling: Polling::new(shared.mode == RunMode::Drain),
-            prefetch: PrefetchLimiter::new(destinations),
+            turns: ClaimTurns::new(destinations),
             run_share,
             options,
             may_delay_results,
         }
     }
 
-    /// How much the handlers can start soon.
-    pub(super) fn budget(&mut self) -> ClaimBudget {
-        self.prefetch.budget(&self.shared.config)
+    /// How much the handlers can start soon, or `None` if every destination is full.
+    pub(super) fn budget(&mut self) -> Option<ClaimBudget> {
+        self.turns.budget(&self.shared.config)
+    }
+
+    /// Whether the last [budget](Self::budget) is for one event type alone.
+    pub(super) const fn is_own_claim(&self) -> bool {
+        self.turns.is_own_claim()
     }
 
     /// The due rows that the next claim scans.
@@ -131,7 +137,8 @@ impl ClaimTuning {
 
         self.options.untried_first.clone_from(&budget.untried_first);
         self.options.excluded_retries.clone_from(&budget.excluded.retries);
-        self.options.successors_per_head = self.run_share.successors_per_head(&request);
+        self.options.successors_per_head =
+            if self.is_own_claim() { 0.0 } else { self.run_share.successors_per_head(&request) };
         request
     }
 
@@ -144,9 +151,13 @@ impl ClaimTuning {
         let FinishedClaim { request, budget, claim, findings, could_find_all, sent_at, load } = finished;
         let Claim { messages, window } = claim;
 
-        let is_filled = self.run_share.learn(request, messages, &findings.continued);
-        capacity.adapt(is_filled && request.batch_size < budget.rows, load);
-        self.prefetch.claimed(messages, &request.except);
+        // A claim for one event type says nothing about the others, whose claim follows it.
+        let is_shared = !self.is_own_claim();
+        let mut is_filled = messages.len() == request.batch_size as usize;
+        if is_shared {
+            is_filled = self.run_share.learn(request, messages, &findings.continued);
+            capacity.adapt(is_filled && request.batch_size < budget.rows, load);
+        }
 
         let at_end = self.cursor.saw(window, is_filled, sent_at.elapsed(), Instant::now());
         let has_no_backlog = window.waiting == 0 && findings.continued.is_empty() && budget.excluded.is_empty();
@@ -161,12 +172,13 @@ impl ClaimTuning {
         };
         self.inform_background_tasks(claim, seen);
 
-        let next = self.polling.next(seen);
-        let may_have_retries = self.prefetch.pass_turn(budget, at_end);
+        let next = if is_shared { self.polling.next(seen) } else { NextStep::Scan };
+        let turn = TurnResult { budget, messages, except: &request.except, reached_end: at_end };
+        let is_round_open = self.turns.pass_turn(&turn, &self.shared.config);
         ClaimAdvice {
             urgency: if findings.all_lone { WriteUrgency::None } else { WriteUrgency::Successor },
             heads_to_extend: self.worth_extending(findings.continued, messages),
-            next: if may_have_retries { NextStep::Scan } else { next },
+            next: if is_round_open { NextStep::Scan } else { next },
         }
     }
 
@@ -194,7 +206,7 @@ impl ClaimTuning {
     /// Those of the heads with a due successor whose destination would otherwise run out of work.
     fn worth_extending(&self, mut continued: HashSet<MessageId>, messages: &[Message]) -> HashSet<MessageId> {
         let heads = messages.chunk_by(|one, next| one.aggregate_id == next.aggregate_id).count();
-        for message in messages.iter().filter(|message| !self.prefetch.may_extend(message, heads)) {
+        for message in messages.iter().filter(|message| !self.turns.may_extend(message, heads)) {
             continued.remove(&message.id);
         }
         continued
@@ -202,12 +214,12 @@ impl ClaimTuning {
 
     /// Counts these lanes against their handler's budget.
     pub(super) fn count_until_they_end(&self, lanes: &mut [Lane]) {
-        self.prefetch.count(lanes);
+        self.turns.count(lanes);
     }
 
     /// Tells the handlers' limits whether more is about to be claimed for them.
     pub(super) fn set_claiming(&self, is_claiming: bool) {
-        self.prefetch.set_claiming(is_claiming);
+        self.turns.set_claiming(is_claiming);
     }
 
     /// Lets the next claim begin at the front.
@@ -220,8 +232,11 @@ impl ClaimTuning {
         self.cursor.avoids_contention()
     }
 
-    /// Notes that a producer has announced a message.
-    pub(super) const fn notified(&mut self) {
-        self.polling.notified();
+    /// Notes that a producer has announced a message. Beside an event type's backlog, it is probably one of
+    /// those, and a search for it from the front would scan them all.
+    pub(super) fn notified(&mut self) {
+        if !self.turns.has_backlog() {
+            self.polling.notified();
+        }
     }
 }

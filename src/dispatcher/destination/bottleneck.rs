@@ -1,13 +1,21 @@
-//! Measures what a handler's messages wait for: the handler, or the database. No I/O.
+//! Measures what a handler's messages wait for: the handler, or the database. Also notices calls that
+//! all fail. No I/O.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::model::bottleneck::{Bottleneck, Shares};
+use crate::model::bottleneck::{Bottleneck, FailingCalls, Shares};
+use crate::model::outcome::Outcome;
 
 /// The time constant of the moving averages.
 const MEMORY: Duration = Duration::from_secs(5);
+
+/// Fewer calls can fail in a row by chance.
+const MIN_FAILED_CALLS: u64 = 3;
+
+/// Without a further failure for this long, the messages were finished elsewhere.
+const FORGET_FAILURES_AFTER: Duration = Duration::from_mins(5);
 
 /// The recent shares of time with each bottleneck.
 #[derive(Debug)]
@@ -35,6 +43,31 @@ impl BottleneckMeter {
             handler: average(self.shares.handler, Bottleneck::Handler),
             database: average(self.shares.database, Bottleneck::Database),
         }
+    }
+}
+
+/// The calls since the last success. A provider's outage that the function defers opens no breaker, so only
+/// this shows it.
+#[derive(Debug, Default)]
+pub(super) struct FailureRun {
+    calls: u64,
+    first_and_last: Option<(Instant, Instant)>,
+}
+
+impl FailureRun {
+    pub(super) fn note(&mut self, outcomes: &[Outcome], now: Instant) {
+        if outcomes.iter().any(Outcome::is_published) {
+            *self = Self::default();
+        } else if outcomes.iter().any(|outcome| *outcome != Outcome::Untried) {
+            let first = self.first_and_last.map_or(now, |(first, _)| first);
+            *self = Self { calls: self.calls + 1, first_and_last: Some((first, now)) };
+        }
+    }
+
+    pub(super) fn report(&self, now: Instant) -> Option<FailingCalls> {
+        let (first, last) = self.first_and_last?;
+        let is_current = self.calls >= MIN_FAILED_CALLS && now - last < FORGET_FAILURES_AFTER;
+        is_current.then(|| FailingCalls { calls: self.calls, age_seconds: (now - first).as_secs() })
     }
 }
 

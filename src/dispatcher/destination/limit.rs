@@ -307,10 +307,6 @@ impl ConcurrencyLimit {
         if self.round.is_check { self.current.div_ceil(4).max(self.min) } else { self.current }
     }
 
-    pub(super) const fn in_flight(&self) -> usize {
-        self.in_flight.len()
-    }
-
     pub(super) fn request_starts(&mut self, now: Instant) {
         let took_last_slot = self.in_flight.len() + 1 >= self.slots(now);
         if self.in_flight.len() + 1 == self.in_effect() {

@@ -10,6 +10,8 @@
 //! | claimed ahead | the dispatcher's capacity | free slots, plus 250 to 500 ms of work |
 //! | a duplicate is recognized by | its id | its id and revision, in a durable record |
 //!
+//! A handler's destination for one event type has a fixed limit, and one message per request.
+//!
 //! A destination that *accepts runs* never takes a message after an earlier one of its aggregate has
 //! failed. So its requests can have whole lanes without a risk to P2.
 
@@ -20,7 +22,7 @@ use crate::inbox::handler;
 use crate::message::Message;
 use crate::model::outcome::{ErrorCode, Outcome, Patience, Verdict};
 use crate::model::reply::Reply;
-use crate::publisher::{Destination, Publisher};
+use crate::publisher::{Destination, Publisher, SelectedEventType};
 
 const MAX_GATHER: Duration = Duration::from_millis(15);
 
@@ -169,13 +171,20 @@ impl Policy {
             (false, true) => Self { packing: Packing::Runs, min_gather: MAX_GATHER, ..Self::BROKER },
             (false, false) => Self::BROKER,
         };
+        if destination.event_type().is_some() {
+            policy.concurrency = Concurrency::Fixed;
+        }
+
         // A function in this process reports a wait for its pool separately, so no queue explains its timeout.
-        policy.attribution.owns_timeouts = destination.is_clone_of(&handler::IN_PROCESS);
+        policy.attribution.owns_timeouts = destination.route().is_clone_of(&handler::IN_PROCESS);
         policy
     }
 }
 
-/// A set of aggregate types. The empty name stands for all of them, also in SQL.
+/// Stands between an aggregate type and an event type in a name of a [`TypeSet`], as in `rules.sql`.
+const EVENT_TYPE_SEPARATOR: char = '\x1F';
+
+/// A set of aggregate types, and of event types within one. The empty name stands for all, also in SQL.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct TypeSet(Vec<String>);
 
@@ -183,6 +192,10 @@ impl TypeSet {
     /// `None`: all types.
     pub(crate) fn new(names: Option<Vec<String>>) -> Self {
         Self(names.unwrap_or_else(|| vec![String::new()]))
+    }
+
+    pub(crate) fn of_event_type(selected: &SelectedEventType) -> Self {
+        Self(vec![format!("{}{EVENT_TYPE_SEPARATOR}{}", selected.aggregate_type, selected.event_type)])
     }
 
     pub(crate) fn add(&mut self, other: &Self) {
@@ -194,7 +207,11 @@ impl TypeSet {
     }
 
     pub(crate) fn contains(&self, message: &Message) -> bool {
-        self.0.iter().any(|name| name.is_empty() || *name == message.aggregate_type)
+        self.0.iter().any(|name| match name.strip_prefix(message.aggregate_type.as_str()) {
+            Some("") => true,
+            Some(rest) => rest.strip_prefix(EVENT_TYPE_SEPARATOR) == Some(&message.event_type),
+            None => name.is_empty(),
+        })
     }
 
     pub(crate) fn is_all(&self) -> bool {

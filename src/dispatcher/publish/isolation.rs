@@ -261,7 +261,7 @@ impl Isolation {
             suspect.id,
             suspect.lease_version,
             self.config.lease.as_secs_f64(),
-            target.types.names(),
+            target.route_types.names(),
             if is_alone { crash::ALONE } else { "" },
             &self.ignored_types
         );

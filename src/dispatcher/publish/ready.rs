@@ -226,6 +226,12 @@ impl ReadyLanes {
         queue.lanes.len() + queue.in_flight.min(1)
     }
 
+    /// How many requests of a destination are in flight, plus the lanes that wait.
+    pub(super) fn count_all(&mut self, target: &Arc<PublishTarget>) -> usize {
+        let queue = self.queue(target);
+        queue.lanes.len() + queue.in_flight
+    }
+
     /// Whether a further lane would have to wait for a request.
     pub(super) fn has_backlog(&mut self, target: &Arc<PublishTarget>) -> bool {
         !self.queue(target).lanes.is_empty()
@@ -237,10 +243,12 @@ impl ReadyLanes {
         queue.linger.ended(taken_at, Instant::now());
     }
 
+    /// It leaves out the destinations of single event types, which must not slow any other's claims.
     pub(super) fn load(&self) -> PublishLoad {
-        let timed = || self.queues.iter().filter_map(|queue| Some((queue, queue.linger.round_trip()?)));
+        let queues = || self.queues.iter().filter(|queue| !queue.target.is_for_event_type());
+        let timed = || queues().filter_map(|queue| Some((queue, queue.linger.round_trip()?)));
         PublishLoad {
-            waiting: self.queues.iter().map(|queue| queue.lanes.len()).sum(),
+            waiting: queues().map(|queue| queue.lanes.len()).sum(),
             per_message: timed().map(|(queue, round_trip)| round_trip / queue.per_lane as u32).min(),
             gather: timed().map(|(queue, round_trip)| queue.target.policy.gather(round_trip)).min(),
         }

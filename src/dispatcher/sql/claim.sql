@@ -16,7 +16,8 @@
 --
 -- `excluded_retries` maps an aggregate type to the event types whose tried messages are left out.
 WITH scanned AS MATERIALIZED (
-    SELECT o.aggregate_id, o.aggregate_type, o.id, o.available_at, row_number() OVER (ORDER BY o.available_at, o.id) AS nth,
+    SELECT o.aggregate_id, o.aggregate_type, o.event_type, o.id, o.available_at,
+           row_number() OVER (ORDER BY o.available_at, o.id) AS nth,
            {{ is_excepted("o") }}
                OR o.first_tried_at IS NOT NULL
                   AND (@excluded_retries::jsonb -> o.aggregate_type ? o.event_type) IS TRUE AS is_excepted
@@ -29,25 +30,25 @@ WITH scanned AS MATERIALIZED (
     LIMIT @window::bigint
 ), oldest AS MATERIALIZED (
     -- Only the oldest row of an aggregate can be its head: one index lookup per aggregate.
-    SELECT DISTINCT ON (s.aggregate_id) s.aggregate_id, s.aggregate_type, s.id, s.nth, s.is_excepted
+    SELECT DISTINCT ON (s.aggregate_id) s.aggregate_id, s.aggregate_type, s.event_type, s.id, s.nth, s.is_excepted
     FROM scanned AS s
     ORDER BY s.aggregate_id, s.id
 ), unblocked AS MATERIALIZED (
     -- Evaluated lazily, so only until the batch is full.
-    SELECT n.aggregate_id, n.aggregate_type, n.id, n.nth, bound.id AS done_below
+    SELECT n.aggregate_id, n.aggregate_type, n.event_type, n.id, n.nth, bound.id AS done_below
     FROM (SELECT * FROM oldest AS o WHERE NOT o.is_excepted ORDER BY o.nth) AS n
     {{ join_bound("n") }}
     WHERE {{ is_head("n", "bound.id") }}
 ), free AS MATERIALIZED (
-    SELECT n.aggregate_id, n.id, n.nth, n.done_below
+    SELECT n.aggregate_id, n.id, n.nth, n.done_below, {{ is_selected("n") }} AS is_selected
     FROM unblocked AS n
     WHERE NOT {{ is_held("n") }}
 ), head AS MATERIALIZED (
     SELECT l.aggregate_id, l.id, l.attempts, l.size_bytes, f.nth,
            greatest(f.done_below, CASE WHEN pg_postmaster_start_time() = @horizon_server::timestamptz THEN least(l.id, @horizon::bigint) END)
                AS done_below,
-           l.attempts = 0 AND @run_length::bigint > 1 AND (
-               SELECT n.status = 'pending' AND n.available_at <= now()
+           l.attempts = 0 AND @run_length::bigint > 1 AND NOT f.is_selected AND (
+               SELECT n.status = 'pending' AND n.available_at <= now() AND NOT {{ is_selected("n") }}
                FROM outbox AS n
                WHERE (n.aggregate_id, n.id) > (l.aggregate_id, l.id)
                  AND (n.aggregate_id, n.id) <= (l.aggregate_id, 9223372036854775807::bigint)
@@ -82,13 +83,14 @@ WITH scanned AS MATERIALIZED (
     SELECT h.id, 0::bigint AS place, h.size_bytes FROM head AS h
     UNION ALL
     SELECT f.id, f.place, f.size_bytes
-    -- A message that is locked, or not pending and due, ends the run.
+    -- A message that is locked, not pending and due, or of a selected event type ends the run.
     FROM (SELECT b.id, b.place, l.size_bytes, b.place = row_number() OVER (PARTITION BY b.head_id ORDER BY b.place) AS is_unbroken
           FROM behind AS b
           CROSS JOIN LATERAL (
               SELECT o.size_bytes
               FROM outbox AS o
               WHERE o.aggregate_id = b.aggregate_id AND o.id = b.id AND o.status = 'pending' AND o.available_at <= now()
+                AND NOT {{ is_selected("o") }}
               FOR UPDATE OF o SKIP LOCKED) AS l) AS f
     WHERE f.is_unbroken
 ), picked AS MATERIALIZED (

@@ -6,7 +6,7 @@
 -- The usual case of claim.sql in live traffic, with a plan that costs less to start. It leaves to
 -- that statement whatever is blocked, has a successor, or exceeds its share of the bytes.
 WITH scanned AS MATERIALIZED (
-    SELECT o.aggregate_id, o.aggregate_type, o.id
+    SELECT o.aggregate_id, o.aggregate_type, o.event_type, o.id
     FROM outbox AS o
     WHERE o.status = 'pending'
       AND NOT o.parked

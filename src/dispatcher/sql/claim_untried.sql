@@ -6,16 +6,17 @@
 -- Used while first tries keep failing, or a handler is down, so that a new message does not wait
 -- behind thousands of such messages.
 WITH scanned AS MATERIALIZED (
-    SELECT o.aggregate_id, o.aggregate_type, o.id, o.first_tried_at
+    SELECT o.aggregate_id, o.aggregate_type, o.event_type, o.id, o.first_tried_at
     FROM outbox AS o
     WHERE o.status = 'pending' AND NOT o.parked AND o.available_at BETWEEN @front::timestamptz AND now()
     ORDER BY o.available_at DESC, o.id DESC
     LIMIT 10000
 ), untried AS MATERIALIZED (
-    SELECT s.aggregate_id, s.aggregate_type, s.id
+    SELECT s.aggregate_id, s.aggregate_type, s.event_type, s.id
     FROM (SELECT DISTINCT ON (s.aggregate_id) * FROM scanned AS s ORDER BY s.aggregate_id, s.id) AS s
     WHERE s.first_tried_at IS NULL
-      AND ARRAY[s.aggregate_type, ''] && @types::text[]
+      AND CASE WHEN {{ is_selected("s") }} THEN ARRAY[{{ event_key("s") }}]
+               ELSE ARRAY[s.aggregate_type, ''] END && @types::text[]
       AND NOT {{ is_excepted("s") }}
     ORDER BY s.id DESC
 ), free AS MATERIALIZED (

@@ -40,10 +40,11 @@ WITH lane AS MATERIALIZED (
     WHERE {{ is_head("next", "l.oldest_id",
                      "prev.id <= l.id AND starts_with(prev.lease_owner, l.owner) AND prev.lease_until > now()") }}
 ), following AS MATERIALIZED (
-    SELECT l.id AS last_id, f.aggregate_id, f.aggregate_type, f.id, f.place
+    SELECT l.id AS last_id, f.aggregate_id, f.aggregate_type, f.event_type, f.id, f.place
     FROM extensible AS l
     CROSS JOIN LATERAL (
-        SELECT n.aggregate_id, n.aggregate_type, n.id, row_number() OVER (ORDER BY n.aggregate_id, n.id) AS place
+        SELECT n.aggregate_id, n.aggregate_type, n.event_type, n.id,
+               row_number() OVER (ORDER BY n.aggregate_id, n.id) AS place
         FROM outbox AS n
         WHERE (n.aggregate_id, n.id) >= (l.aggregate_id, l.next_id)
           AND (n.aggregate_id, n.id) <= (l.aggregate_id, 9223372036854775807::bigint)
@@ -61,6 +62,7 @@ WITH lane AS MATERIALIZED (
           AND o.attempts = 0
         FOR UPDATE OF o SKIP LOCKED) AS l
     WHERE NOT {{ is_excepted("f") }}
+      AND NOT {{ is_selected("f") }}
       AND NOT {{ is_held("f") }}
 ), picked AS MATERIALIZED (
     SELECT r.id

@@ -1,5 +1,5 @@
 {#- The rules that every way to claim shares. `build.rs` expands them.
-    `row` is the alias of a message, with its aggregate_id, aggregate_type and id. -#}
+    `row` is the alias of a message, with its aggregate_id, aggregate_type, event_type and id. -#}
 
 {#- The order rule (P2, P3): no earlier message of the aggregate is unfinished, except those that
     satisfy `ignored`. `since` is an id below which nothing is unfinished, or NULL.
@@ -36,23 +36,37 @@ LEFT JOIN LATERAL (
     LIMIT 1) AS bound ON true
 {%- endmacro -%}
 
-{#- An operator holds the aggregate, its type or its destination. @routes maps each aggregate type
-    to its destination, and '' to that of all others. -#}
+{#- The key of the row's event type in @routes. -#}
+{%- macro event_key(row) -%}
+({{ row }}.aggregate_type || E'\x1F' || {{ row }}.event_type)
+{%- endmacro -%}
+
+{#- Its event type has a destination of its own. It is then claimed only as a head, and without
+    successors, so that each destination's lanes are exactly what was claimed for it. -#}
+{%- macro is_selected(row) -%}
+(@routes::jsonb ? {{ event_key(row) }})
+{%- endmacro -%}
+
+{#- Its entry in @routes: that of its event type, or of its aggregate type, or else of ''. -#}
+{%- macro route(row) -%}
+coalesce(@routes::jsonb -> {{ event_key(row) }}, @routes::jsonb -> {{ row }}.aggregate_type, @routes::jsonb -> '')
+{%- endmacro -%}
+
+{#- An operator holds the aggregate, its type or its destination. -#}
 {%- macro is_held(row) -%}
 (EXISTS (SELECT FROM outbox_hold) AND EXISTS (
     SELECT FROM (VALUES ('aggregate', {{ row }}.aggregate_id), ('aggregate_type', {{ row }}.aggregate_type),
-                        ('queue', coalesce(@routes::jsonb ->> {{ row }}.aggregate_type, @routes::jsonb ->> '')))
+                        ('queue', {{ route(row) }} #>> '{}'))
         AS its (kind, name)
     CROSS JOIN LATERAL (
         SELECT FROM outbox_hold AS h WHERE h.kind = its.kind AND h.name = its.name COLLATE "C" LIMIT 1) AS hold
     UNION ALL
-    SELECT WHERE coalesce(@routes::jsonb ->> {{ row }}.aggregate_type, @routes::jsonb ->> '')
-                     = ANY ((SELECT outbox_held_routes(@routes::jsonb))::text[])))
+    SELECT WHERE {{ route(row) }} #>> '{}' = ANY ((SELECT outbox_held_routes(@routes::jsonb))::text[])))
 {%- endmacro -%}
 
 {#- Its route is null: the destination takes nothing now. -#}
 {%- macro is_excepted(row) -%}
-(@routes::jsonb -> {{ row }}.aggregate_type IS NOT DISTINCT FROM 'null')
+({{ route(row) }} IS NOT DISTINCT FROM 'null')
 {%- endmacro -%}
 
 {#- The assignments that lease the row `o`. A count at the column's maximum stays there: one row

@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 
 use super::{HoldError, has_messages, hold, release_hold};
+use crate::inbox::handler;
 use crate::model::target::HoldKind;
 use crate::operator::error::OperatorError;
 use crate::operator::moves::shard;
@@ -93,7 +94,10 @@ impl HoldTarget {
         let known = registry::known(store, self.kind, &self.name).await?;
         let can_verify = self.kind != HoldKind::Queue || !known.is_empty();
         if can_verify && !known.contains(&self.name) {
-            let suggestions = similar(&self.name, known);
+            // `outbox status` names the destination of one event type, but only its route can be held.
+            let is_of_event_type = self.input.split_once(':').is_some_and(|(route, _)| route == handler::DESTINATION);
+            let suggestions =
+                if is_of_event_type { vec![handler::DESTINATION.to_owned()] } else { similar(&self.name, known) };
             return Err(OperatorError::UnknownName { kind: self.kind, name: self.name.clone(), suggestions });
         }
         self.hold_in_advance(store, by, reason).await

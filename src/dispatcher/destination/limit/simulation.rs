@@ -109,7 +109,7 @@ impl System {
 
     fn send(&mut self) {
         for (dispatcher, limit) in self.limits.iter_mut().enumerate() {
-            while limit.in_flight() < limit.slots(self.now) {
+            while limit.in_flight.len() < limit.slots(self.now) {
                 limit.request_starts(self.now);
                 self.waiting.push_back(Request { dispatcher, started: self.now });
             }
