@@ -9,6 +9,7 @@
 //! | enqueue with sqlx 0.9 | [`Outbox::enqueue`] |
 //! | enqueue with any other driver | [`Outbox::statement`] |
 //! | handle events | [`Functions`], [`Event`], [`HandlerError`] |
+//! | call a provider outside the transaction | [`Functions::on_remote`] |
 //! | log or report their errors | [`Service::on_error`] |
 //! | take routes, queues and settings from `outbox.toml` | `Service::config_file`, with the feature `config-file` |
 //! | install the tables | [`Service::migrate`] |
@@ -70,7 +71,7 @@ pub use {
     builder::Service,
     event::Event,
     external::ExternalEvent,
-    functions::{Functions, StateFn},
+    functions::{Functions, RecordFn, RemoteFn, StateFn},
     schedule::ReconcileSchedule,
     testing::Test,
     tx::{EventFn, Tx},

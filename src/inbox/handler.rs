@@ -34,9 +34,11 @@ use futures::future::BoxFuture;
 use humantime::format_duration;
 use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, PgConnection, PgPool, PgTransaction, Postgres};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
+use self::remote::RemoteType;
 use self::report::ErrorHook;
 use self::transaction::{APPLY_FAILED, Applier, ensure_ended};
 use crate::binary::{self, BINARY_HEADER};
@@ -50,6 +52,7 @@ use crate::schema;
 use crate::store::{Store, StoreError};
 
 mod error;
+pub(crate) mod remote;
 pub(crate) mod report;
 pub(crate) mod transaction;
 
@@ -67,8 +70,11 @@ const MAX_BATCH_TIME: Duration = Duration::from_millis(250);
 
 const MAX_BATCH_MESSAGES: usize = 100;
 
-/// The part of the publish timeout after which a batch gives up on a call.
-const BATCH_TIMEOUT_SHARE: f64 = 0.98;
+/// The part of the publish timeout after which a request gives up by itself, so that it can still say why.
+const OWN_TIMEOUT_SHARE: f64 = 0.98;
+
+/// The result of a message that was not applied.
+type Failure = (Outcome, Reply);
 
 /// An `async fn(Event, &mut PgConnection) -> Result<(), HandlerError>`, or such an async closure.
 /// A closure is cloned for each message.
@@ -120,6 +126,7 @@ pub struct Handler<F> {
     /// `None`: all types.
     aggregate_types: Option<Vec<String>>,
     destination: Destination,
+    remote_types: Vec<RemoteType>,
     /// Each call that has a connection holds a clone.
     calls: Arc<()>,
 }
@@ -135,6 +142,30 @@ struct CallConnection {
     connection: PoolConnection<Postgres>,
     is_reusable: bool,
     _call: Arc<()>,
+    /// Its place in a share of the pool.
+    _turn: Option<OwnedSemaphorePermit>,
+}
+
+impl CallConnection {
+    fn new(connection: PoolConnection<Postgres>, calls: &Arc<()>, turn: Option<OwnedSemaphorePermit>) -> Self {
+        Self { connection, is_reusable: false, _call: Arc::clone(calls), _turn: turn }
+    }
+
+    /// Asks the connection whose failure this is, and keeps it only if it is fit for the next call.
+    async fn attribute(mut self, error: HandlerError) -> Failure {
+        // sqlx no longer knows whether a transaction is open there.
+        if error.is_transaction_ended() {
+            return error.into_outcome(false);
+        }
+        if error.is_read_only_in(APPLY_FAILED) {
+            return error.into_outcome(true);
+        }
+
+        // The ping also sends the rollback.
+        let is_connected = self.connection.ping().await.is_ok();
+        self.is_reusable = is_connected && !self.connection.is_in_transaction();
+        error.into_outcome(!is_connected)
+    }
 }
 
 impl Drop for CallConnection {
@@ -186,6 +217,7 @@ impl<F> Handler<F> {
             sharing: Sharing::Nothing,
             aggregate_types: None,
             destination: IN_PROCESS.clone(),
+            remote_types: Vec::new(),
             calls: Arc::default(),
         })
     }
@@ -216,13 +248,22 @@ impl<F> Handler<F> {
     /// Returns a result for each message that it has started, and so at least one. Only the last can be
     /// a failure: if a later call hung, the dispatcher would never learn of it.
     async fn handle(&self, messages: &[Message]) -> Vec<(Outcome, Reply)> {
+        if let [message] = messages
+            && let Some(remote) = self.remote_type(message)
+        {
+            let recorded = Box::pin(self.call_and_record(remote, message)).await;
+            return vec![recorded.map_or_else(|failure| failure, |reply| (Outcome::published(), reply))];
+        }
+
         let start_by = Instant::now() + MAX_BATCH_TIME.min(self.publish_timeout / 2);
         let per_connection = if self.sharing == Sharing::Connection { usize::MAX } else { 1 };
         let mut results = Vec::with_capacity(messages.len());
 
         let applying = async {
             for messages in messages.chunks(per_connection) {
-                self.apply_on_one_connection(messages, start_by, &mut results).await?;
+                let connect_by = Instant::now() + self.connection_wait();
+                let connect = || self.check_out(connect_by);
+                self.apply_on_one_connection(messages, &self.function, start_by, connect, &mut results).await?;
                 if Instant::now() >= start_by {
                     break;
                 }
@@ -231,8 +272,7 @@ impl<F> Handler<F> {
         };
 
         // The dispatcher's timeout would fail every message of a batch, so a batch ends shortly before it.
-        let timeout =
-            if messages.len() > 1 { self.publish_timeout.mul_f64(BATCH_TIMEOUT_SHARE) } else { Duration::MAX };
+        let timeout = if messages.len() > 1 { self.publish_timeout.mul_f64(OWN_TIMEOUT_SHARE) } else { Duration::MAX };
         let ended = tokio::time::timeout(timeout, applying).await.unwrap_or_else(|_elapsed| {
             let error = format!("no response within the publish timeout of {}", format_duration(self.publish_timeout));
             Err((Outcome::TimedOut { error }, Reply::None))
@@ -246,41 +286,39 @@ impl<F> Handler<F> {
     /// A connection that was opened to a standby stays read-only when the address leads to the primary
     /// again, and the application's own queries can keep it open for ever. So it is closed, and the
     /// pool's next one is tried at once.
-    async fn apply_on_one_connection(
+    async fn apply_on_one_connection<C: Future<Output = Result<CallConnection, Failure>>>(
         &self,
         messages: &[Message],
+        function: &TransactionFn,
         start_by: Instant,
+        connect: impl Fn() -> C,
         applied: &mut Vec<(Outcome, Reply)>,
-    ) -> Result<(), (Outcome, Reply)> {
-        let connect_by = Instant::now() + self.publish_timeout / 4;
+    ) -> Result<(), Failure> {
         let applied_before = applied.len();
         let mut untested_connections = self.pool.size();
 
         loop {
-            let mut checkout = self.check_out(connect_by).await?;
-            let Err(error) = self.apply_each(messages, start_by, &mut checkout.connection, applied).await else {
+            let mut checkout = connect().await?;
+            let result = self.apply_each(messages, function, start_by, &mut checkout.connection, applied).await;
+            let Err(error) = result else {
                 checkout.is_reusable = true;
                 return Ok(());
             };
 
-            // sqlx no longer knows whether a transaction is open there, so the connection is closed.
-            if error.is_transaction_ended() {
-                return Err(error.into_outcome(false));
-            }
-            if !error.is_read_only_in(APPLY_FAILED) {
-                // The ping also sends the rollback.
-                let is_connected = checkout.connection.ping().await.is_ok();
-                checkout.is_reusable = is_connected && !checkout.connection.is_in_transaction();
-                return Err(error.into_outcome(!is_connected));
-            }
-            if untested_connections == 0 || applied.len() > applied_before {
-                return Err(error.into_outcome(true));
+            let may_try_another = untested_connections > 0 && applied.len() == applied_before;
+            if !(error.is_read_only_in(APPLY_FAILED) && may_try_another) {
+                return Err(checkout.attribute(error).await);
             }
             untested_connections -= 1;
         }
     }
 
-    async fn check_out(&self, deadline: Instant) -> Result<CallConnection, (Outcome, Reply)> {
+    /// How long a function waits for its connection.
+    fn connection_wait(&self) -> Duration {
+        self.publish_timeout / 4
+    }
+
+    async fn check_out(&self, deadline: Instant) -> Result<CallConnection, Failure> {
         let acquired = tokio::time::timeout_at(deadline, self.pool.acquire()).await;
         let connection = acquired.unwrap_or(Err(sqlx::Error::PoolTimedOut)).map_err(|error| {
             // If other calls have the connections, fewer concurrent calls are the remedy.
@@ -289,13 +327,14 @@ impl<F> Handler<F> {
             let error = format!("no connection: {}; check the database and the pool size", describe(&error));
             (Outcome::Unavailable { trouble, error }, Reply::NoConnection)
         })?;
-        Ok(CallConnection { connection, is_reusable: false, _call: Arc::clone(&self.calls) })
+        Ok(CallConnection::new(connection, &self.calls, None))
     }
 
     /// Applies these messages, each in its own transaction, until one fails or ends after `start_by`.
     async fn apply_each(
         &self,
         messages: &[Message],
+        function: &TransactionFn,
         start_by: Instant,
         connection: &mut PgConnection,
         applied: &mut Vec<(Outcome, Reply)>,
@@ -313,7 +352,7 @@ impl<F> Handler<F> {
 
             // Returns the transaction for the next message, if one follows.
             let call = async {
-                let uncommitted = self.applier.apply(&mut tx, &key, event, &self.function).await?;
+                let uncommitted = self.applier.apply(&mut tx, &key, event, function).await?;
                 if later.is_empty() || Instant::now() >= start_by {
                     return Ok((self.applier.commit(tx, uncommitted).await?, None));
                 }
@@ -336,27 +375,28 @@ impl<F> Handler<F> {
 impl<F: 'static> Publisher for Handler<F> {
     fn destination(&self, message: &Message) -> Option<Destination> {
         let is_own = self.aggregate_types.as_ref().is_none_or(|types| types.contains(&message.aggregate_type));
-        is_own.then(|| self.destination.clone())
+        is_own.then(|| self.remote_type(message).map_or(&self.destination, |remote| &remote.destination).clone())
     }
 
     fn aggregate_types(&self, _destination: &Destination) -> Option<Vec<String>> {
         self.aggregate_types.clone()
     }
 
-    fn accepts_runs(&self, _destination: &Destination) -> bool {
-        self.sharing != Sharing::Nothing
+    fn accepts_runs(&self, destination: &Destination) -> bool {
+        self.sharing != Sharing::Nothing && destination.event_type().is_none()
     }
 
-    fn pool_size(&self, _destination: &Destination) -> Option<u32> {
-        Some(self.pool.options().get_max_connections())
+    fn pool_size(&self, destination: &Destination) -> Option<u32> {
+        destination.event_type().is_none().then(|| self.pool.options().get_max_connections())
     }
 
     fn destinations(&self) -> Vec<Destination> {
-        vec![self.destination.clone()]
+        let remote = self.remote_types.iter().map(|remote| &remote.destination);
+        std::iter::once(&self.destination).chain(remote).cloned().collect()
     }
 
-    fn limits(&self, _destination: &Destination) -> Limits {
-        Limits { entries: if self.sharing == Sharing::Nothing { 1 } else { MAX_BATCH_MESSAGES }, bytes: usize::MAX }
+    fn limits(&self, destination: &Destination) -> Limits {
+        Limits { entries: if self.accepts_runs(destination) { MAX_BATCH_MESSAGES } else { 1 }, bytes: usize::MAX }
     }
 
     fn size(&self, message: &Message) -> usize {

@@ -154,7 +154,7 @@ impl Service {
     /// missing function. The hook runs in the call's span, must not block, and cannot change what
     /// becomes of the event. A second call replaces the first hook.
     pub fn on_error(self, hook: impl Fn(&Event<()>, &HandlerError) + Send + Sync + 'static) -> Self {
-        let hook = ErrorHook(Arc::new(move |event, error| hook(&Event::new((), event), error)));
+        let hook = ErrorHook(Arc::new(move |event, error| hook(&Event::with_payload((), event), error)));
         Self { error_hook: Some(hook), ..self }
     }
 
@@ -255,8 +255,9 @@ impl Service {
         self
     }
 
-    /// States how many functions can always run at once. Set it if they call a provider, whose slowness
-    /// would look like a full pool. See [`Dispatcher::min_concurrency`](crate::Dispatcher::min_concurrency).
+    /// States how many functions can always run at once. Set it if they call a provider inside their
+    /// transaction, whose slowness would look like a full pool. [`Functions::on_remote`] does not need it. See
+    /// [`Dispatcher::min_concurrency`](crate::Dispatcher::min_concurrency).
     pub fn min_concurrency(self, calls: u32) -> Self {
         Self { min_concurrency: calls, ..self }
     }

@@ -10,6 +10,9 @@ use crate::binary::BINARY_HEADER;
 use crate::inbox::handler::{self, Cause, EventTimes, HandlerError};
 use crate::model::trace::TraceHeaders;
 
+/// The source of every event in a test.
+pub(super) const TEST_SOURCE: &str = "test";
+
 /// An event, as its function gets it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -38,6 +41,38 @@ pub struct Event<T> {
 }
 
 impl<T> Event<T> {
+    /// An event for a unit test, such as that of a [remote call](super::Functions::on_remote). It has the source
+    /// `test`, the id `1` and no headers, and is in its first try. Set any other field afterwards.
+    ///
+    /// ```
+    /// # use ordered_outbox::service::{Event, EventType};
+    /// const PAID: EventType<i64> = EventType::new("order", "OrderPaid");
+    ///
+    /// let event = Event::for_test(PAID, "order-42", 1999);
+    /// assert_eq!((event.name.as_str(), event.payload), ("OrderPaid", 1999));
+    /// ```
+    pub fn for_test(event_type: EventType<T>, aggregate_id: impl Into<String>, payload: T) -> Self {
+        Self {
+            payload,
+            aggregate_id: aggregate_id.into(),
+            name: event_type.name().to_owned(),
+            source: TEST_SOURCE.to_owned(),
+            id: "1".to_owned(),
+            headers: BTreeMap::new(),
+            cause: None,
+            traceparent: None,
+            tracestate: None,
+            times: EventTimes::default(),
+        }
+    }
+
+    /// Makes a [test's event](Self::for_test) a retry, whose [first try](Self::since_first_try) was this long ago.
+    #[must_use]
+    pub const fn first_tried_ago(mut self, duration: Duration) -> Self {
+        self.times.since_first_try = duration;
+        self
+    }
+
     /// When the producer's transaction began, by the clock of its database. If the message did not
     /// carry that time, this is when it reached the queue or the inbox.
     pub const fn enqueued_at(&self) -> DateTime<Utc> {
@@ -73,10 +108,10 @@ impl<T> Event<T> {
         let body = raw.bytes.take().unwrap_or_else(|| std::mem::take(&mut raw.body).into_bytes());
         let payload = event_type.read(body, content_type.as_deref());
         let invalid = |problem| HandlerError::invalid_payload(format!("{}: {problem}", event_type.name()));
-        Ok(Self::new(payload.map_err(invalid)?, raw))
+        Ok(Self::with_payload(payload.map_err(invalid)?, raw))
     }
 
-    pub(super) fn new(payload: T, mut raw: handler::Event) -> Self {
+    pub(super) fn with_payload(payload: T, mut raw: handler::Event) -> Self {
         let TraceHeaders { traceparent, tracestate } = TraceHeaders::take(&mut raw.headers);
         Self {
             payload,

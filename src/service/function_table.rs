@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
 use sqlx::PgTransaction;
@@ -12,8 +12,10 @@ use super::event::Event;
 use super::event_type::EventType;
 use super::outbox::Outbox;
 use super::trace::{self, Trace};
+use crate::inbox::handler::remote::FirstStep;
 use crate::inbox::handler::{self, HandlerError, TransactionFn};
 use crate::model::event_type::unversioned;
+use crate::publisher::SelectedEventType;
 
 /// A running call of a function.
 pub(super) type Call<'a> = BoxFuture<'a, Result<(), HandlerError>>;
@@ -21,6 +23,16 @@ pub(super) type Call<'a> = BoxFuture<'a, Result<(), HandlerError>>;
 /// A function together with the decoding of its payload.
 type Function =
     Arc<dyn for<'a, 'c> Fn(handler::Event, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync>;
+
+/// The second step of a remote function, which has its event and the result of the first.
+pub(super) type SecondStep = Box<dyn for<'a, 'c> FnOnce(&'a mut PgTransaction<'c>) -> Call<'a> + Send>;
+
+/// What is registered for one kind of message.
+#[derive(Clone)]
+enum Registered {
+    Function(Function),
+    Remote { first_step: FirstStep, concurrency: Option<u32> },
+}
 
 /// What a message carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +66,7 @@ impl Key<'static> {
 
 #[derive(Clone, Default)]
 pub(super) struct FunctionTable {
-    by_key: BTreeMap<Key<'static>, Function>,
+    by_key: BTreeMap<Key<'static>, Registered>,
     /// Event types that are dropped for every aggregate type that has no function for them.
     pub(super) ignored: BTreeSet<String>,
 }
@@ -82,8 +94,52 @@ impl FunctionTable {
     where
         F: for<'a, 'c> Fn(Event<()>, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync + 'static,
     {
-        let read = |raw| Ok(Event::new((), raw));
+        let read = |raw| Ok(Event::with_payload((), raw));
         self.insert(Key::of(event_type, Content::Tombstone), decoding(read, function));
+    }
+
+    /// Adds a function in two steps for the events of this type.
+    #[track_caller]
+    pub(super) fn add_remote<T: 'static, F>(&mut self, event_type: EventType<T>, call: F)
+    where
+        F: Fn(Event<T>) -> BoxFuture<'static, Result<SecondStep, HandlerError>> + Send + Sync + 'static,
+    {
+        let first_step: FirstStep = Arc::new(move |raw| {
+            let event = match Event::read(event_type, raw) {
+                Ok(event) => event,
+                Err(error) => return Box::pin(ready(Err(error))),
+            };
+
+            let trace = trace_of(&event);
+            let calling = trace::handling(trace.clone(), call(event));
+            Box::pin(async move { Ok(recording(calling.await?, trace)) })
+        });
+        self.insert(Key::of(event_type, Content::Payload), Registered::Remote { first_step, concurrency: None });
+    }
+
+    /// Limits the calls in flight of a function in two steps.
+    #[track_caller]
+    pub(super) fn set_concurrency<T>(&mut self, event_type: EventType<T>, calls: u32) {
+        let name = event_type.name();
+        assert!(calls > 0, "the concurrency of {name} is 0: choose 1 or more");
+
+        let Some(Registered::Remote { concurrency, .. }) = self.by_key.get_mut(&Key::of(event_type, Content::Payload))
+        else {
+            panic!("{name} has no limit of its own: register it with `on_remote` before you call `concurrency`");
+        };
+        *concurrency = Some(calls);
+    }
+
+    /// The event types whose functions have two steps.
+    pub(super) fn remote_types(&self) -> impl Iterator<Item = SelectedEventType> {
+        self.by_key.iter().filter_map(|(key, registered)| match registered {
+            Registered::Function(_) => None,
+            Registered::Remote { concurrency, .. } => Some(SelectedEventType {
+                aggregate_type: key.aggregate_type.to_owned(),
+                event_type: key.event_type.to_owned(),
+                concurrency: *concurrency,
+            }),
+        })
     }
 
     /// Adds all functions of another table.
@@ -95,7 +151,7 @@ impl FunctionTable {
     }
 
     #[track_caller]
-    fn insert(&mut self, key: Key<'static>, function: Function) {
+    fn insert(&mut self, key: Key<'static>, function: Registered) {
         let is_first = self.by_key.insert(key, function).is_none();
         assert!(is_first, "{} has a function already: do all of its work in one", key.event_type);
     }
@@ -116,12 +172,12 @@ impl FunctionTable {
             || self.ignored.contains(event_type)
     }
 
-    fn find(&self, key: Key<'_>) -> Option<Function> {
+    fn find(&self, key: Key<'_>) -> Option<Registered> {
         self.by_key.get(&key).cloned()
     }
 
     /// `None` if the event is ignored. The errors quote nothing, since `outbox blocked` masks quoted text.
-    fn choose(&self, event: &handler::Event) -> Result<Option<Function>, HandlerError> {
+    fn choose(&self, event: &handler::Event) -> Result<Option<Registered>, HandlerError> {
         let handler::Event { aggregate_type, event_type, .. } = event;
         let key = Key { aggregate_type, event_type, content: Content::of(event) };
         match self.find(key) {
@@ -145,26 +201,52 @@ impl FunctionTable {
             let chosen = self.choose(&event);
             let outbox = outbox.clone();
             Box::pin(async move {
-                let Some(function) = chosen? else { return Ok(()) };
-                function(event, tx, &outbox).await
+                match chosen? {
+                    None => Ok(()),
+                    Some(Registered::Function(function)) => function(event, tx, &outbox).await,
+                    Some(Registered::Remote { .. }) => {
+                        Err("a remote call was routed into a transaction, which is a bug".into())
+                    }
+                }
             })
+        })
+    }
+
+    /// Makes an event's remote call, if it has one, and returns what then runs in its transaction.
+    pub(super) fn first_step(self: Arc<Self>, outbox: Outbox) -> FirstStep {
+        let combined = Arc::clone(&self).combined(outbox);
+        Arc::new(move |event| match self.choose(&event) {
+            Ok(Some(Registered::Remote { first_step, .. })) => first_step(event),
+            _ => Box::pin(ready(Ok(Arc::clone(&combined)))),
         })
     }
 }
 
 /// Decodes each event with `read`, and then calls `function` in the event's trace.
-fn decoding<T, R, F>(read: R, function: F) -> Function
+fn decoding<T, R, F>(read: R, function: F) -> Registered
 where
     R: Fn(handler::Event) -> Result<Event<T>, HandlerError> + Send + Sync + 'static,
     F: for<'a, 'c> Fn(Event<T>, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync + 'static,
 {
-    Arc::new(move |raw, tx, outbox| {
+    Registered::Function(Arc::new(move |raw, tx, outbox| {
         let event = match read(raw) {
             Ok(event) => event,
             Err(error) => return Box::pin(ready(Err(error))),
         };
 
-        let trace = event.traceparent.clone().map(|parent| Trace { parent, state: event.tracestate.clone() });
-        Box::pin(trace::handling(trace, function(event, tx, outbox)))
+        Box::pin(trace::handling(trace_of(&event), function(event, tx, outbox)))
+    }))
+}
+
+/// A second step as an ordinary function. A handler calls that at most once.
+fn recording(record: SecondStep, trace: Option<Trace>) -> TransactionFn {
+    let record = Mutex::new(Some(record));
+    Arc::new(move |_, tx| match record.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        Some(record) => Box::pin(trace::handling(trace.clone(), record(tx))),
+        None => Box::pin(ready(Err("a call's result was used twice, which is a bug".into()))),
     })
+}
+
+fn trace_of<T>(event: &Event<T>) -> Option<Trace> {
+    event.traceparent.clone().map(|parent| Trace { parent, state: event.tracestate.clone() })
 }

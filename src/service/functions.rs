@@ -7,7 +7,7 @@ use sqlx::PgTransaction;
 
 use super::event::Event;
 use super::event_type::EventType;
-use super::function_table::{Call, FunctionTable};
+use super::function_table::{Call, FunctionTable, SecondStep};
 use super::outbox::Outbox;
 use crate::inbox::handler::HandlerError;
 
@@ -122,6 +122,89 @@ impl<S: Send + Sync + 'static, E: 'static> Functions<S, E> {
         self
     }
 
+    /// Handles each event of this type in two steps, so that no transaction waits for another system.
+    ///
+    /// 1. `call` holds no connection, lock or transaction. It starts after its aggregate's earlier events have
+    ///    committed, and may read through the pool.
+    /// 2. `record` gets its result, and is a function like that of [`on`](Self::on): it takes effect once and
+    ///    in order. Another writer may have changed your rows during the call, so check their state here.
+    ///
+    /// ```
+    /// # use ordered_outbox::service::{Event, EventType, Functions};
+    /// # use sqlx::PgTransaction;
+    /// # const PLACED: EventType<i64> = EventType::new("order", "OrderPlaced");
+    /// # struct Provider;
+    /// # impl Provider {
+    /// #     async fn charge(&self, _key: &str, _cents: i64) -> anyhow::Result<String> { Ok(String::new()) }
+    /// # }
+    /// struct Payments {
+    ///     provider: Provider,
+    /// }
+    ///
+    /// impl Payments {
+    ///     async fn charge(&self, event: &Event<i64>) -> anyhow::Result<String> {
+    ///         self.provider.charge(&format!("charge-{}", event.aggregate_id), event.payload).await
+    ///     }
+    ///
+    ///     async fn record(&self, event: Event<i64>, charge_id: String, tx: &mut PgTransaction<'_>) -> anyhow::Result<()> {
+    ///         let insert = sqlx::query("INSERT INTO payments VALUES ($1, $2)");
+    ///         insert.bind(event.aggregate_id).bind(charge_id).execute(&mut **tx).await?;
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// # let payments = Payments { provider: Provider };
+    /// let functions = Functions::new(payments).on_remote(PLACED, Payments::charge, Payments::record);
+    /// ```
+    ///
+    /// **Give the provider an idempotency key.** The call is repeated if `record` fails or the process dies
+    /// before the commit, and a paused process can make it late. A retry makes no call once the event is recorded.
+    ///
+    /// The type has a [limit](Self::concurrency) and a circuit breaker of its own, so its backlog or outage delays
+    /// no other type. One timeout covers both steps, and the classifier gets the errors of both.
+    ///
+    /// # Panics
+    /// The event type has a function already.
+    #[track_caller]
+    pub fn on_remote<T: Send + Sync + 'static, R: Send + 'static>(
+        mut self,
+        event_type: EventType<T>,
+        call: impl for<'a> RemoteFn<&'a S, &'a Event<T>, R, E>,
+        record: impl for<'a, 'c> RecordFn<&'a S, T, R, &'a mut PgTransaction<'c>, E>,
+    ) -> Self {
+        let shared = Arc::new((Arc::clone(&self.state), Arc::clone(&self.classify), call, record));
+
+        self.table.add_remote(event_type, move |event| {
+            let shared = Arc::clone(&shared);
+            Box::pin(async move {
+                let (state, classify, call, _) = &*shared;
+                let result = call(state, &event).await.map_err(&**classify)?;
+
+                let second_step: SecondStep = Box::new(move |tx| {
+                    Box::pin(async move {
+                        let (state, classify, _, record) = &*shared;
+                        record(state, event, result, tx).await.map_err(&**classify)
+                    })
+                });
+                Ok(second_step)
+            })
+        });
+        self
+    }
+
+    /// Sets how many events of a [remote](Self::on_remote) type each replica handles at once. Further ones wait
+    /// in the table. The default is the dispatcher's `concurrency`, which is 64 unless you change it.
+    ///
+    /// A replica then makes up to `calls` divided by the provider's latency in seconds, per second.
+    ///
+    /// # Panics
+    /// `calls` is 0, or these functions have no earlier `on_remote` for the type.
+    #[track_caller]
+    pub fn concurrency<T>(mut self, event_type: EventType<T>, calls: u32) -> Self {
+        self.table.set_concurrency(event_type, calls);
+        self
+    }
+
     /// Calls `function` for each Kafka tombstone of this type. Otherwise one counts as an unreadable
     /// payload.
     ///
@@ -172,4 +255,44 @@ where
     R: Future<Output = Result<(), E>> + Send,
 {
     type Future = R;
+}
+
+/// The first step of [`Functions::on_remote`]: an `async fn(&S, &Event<T>) -> Result<R, E>`, or such a method
+/// with `&self`.
+#[diagnostic::on_unimplemented(
+    message = "this is no remote call for `{EventRef}`",
+    note = "write `async fn name(state: &S, event: &Event<T>) -> Result<R, E>`, which borrows the event",
+    note = "all functions of one `Functions` have the same `S` and `E`, and their futures must be `Send`"
+)]
+pub trait RemoteFn<State, EventRef, R, E>: Fn(State, EventRef) -> Self::Future + Send + Sync + 'static {
+    /// What the function returns.
+    type Future: Future<Output = Result<R, E>> + Send;
+}
+
+impl<State, EventRef, R, E, F, Returned> RemoteFn<State, EventRef, R, E> for F
+where
+    F: Fn(State, EventRef) -> Returned + Send + Sync + 'static,
+    Returned: Future<Output = Result<R, E>> + Send,
+{
+    type Future = Returned;
+}
+
+/// The second step of [`Functions::on_remote`]: an
+/// `async fn(&S, Event<T>, R, &mut PgTransaction<'_>) -> Result<(), E>`, or such a method with `&self`.
+#[diagnostic::on_unimplemented(
+    message = "this function cannot record a result of the type `{R}` for an event with the payload `{T}`",
+    note = "write `async fn name(state: &S, event: Event<{T}>, result: {R}, tx: &mut PgTransaction<'_>) -> Result<(), E>`",
+    note = "all functions of one `Functions` have the same `S` and `E`, and their futures must be `Send`"
+)]
+pub trait RecordFn<State, T, R, Tx, E>: Fn(State, Event<T>, R, Tx) -> Self::Future + Send + Sync + 'static {
+    /// What the function returns.
+    type Future: Future<Output = Result<(), E>> + Send;
+}
+
+impl<State, T, R, Tx, E, F, Returned> RecordFn<State, T, R, Tx, E> for F
+where
+    F: Fn(State, Event<T>, R, Tx) -> Returned + Send + Sync + 'static,
+    Returned: Future<Output = Result<(), E>> + Send,
+{
+    type Future = Returned;
 }

@@ -15,7 +15,7 @@ use crate::display::sentence::safe;
 use crate::inbox;
 use crate::inbox::handler::Handler;
 use crate::model::config::{DispatcherConfig, MAX_LONG_LEASE};
-use crate::publisher::Publisher as _;
+use crate::publisher::{Publisher as _, SelectedEventType};
 use crate::reconcile::pair::Verdict;
 use crate::runtime::checks::Cause;
 use crate::runtime::part::Part;
@@ -167,11 +167,18 @@ impl Service {
             let timeout = setup.config.publish_timeout;
             let all = Handler::<()>::of_transactions(self.pool.clone(), &opened.store, timeout, function).await;
             let aggregate_types = (!own.is_inbox).then(|| own.own_types.clone());
+
+            let is_own =
+                |selected: &SelectedEventType| own.is_inbox || own.own_types.contains(&selected.aggregate_type);
+            let remote_types = self.functions.remote_types().filter(is_own).collect();
+            let first_step = Arc::clone(&self.functions).first_step(self.own_outbox());
+
             let client = all
                 .map_err(unavailable)?
                 .sharing(self.sharing)
                 .reporting_to(self.error_hook.clone())
-                .for_types(aggregate_types);
+                .for_types(aggregate_types)
+                .calling_remotely(remote_types, &first_step);
             handler = Some(Box::new(client) as Box<dyn AnyClient>);
         }
 

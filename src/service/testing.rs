@@ -10,18 +10,16 @@ use sqlx::{AssertSqlSafe, Connection as _, Row as _};
 
 use super::builder::Service;
 use super::error::Error;
-use super::event::Event;
+use super::event::{Event, TEST_SOURCE};
 use super::event_type::EventType;
 use super::outbox::in_schema;
 use crate::enqueue::headers;
+use crate::inbox::handler::remote::FirstStep;
 use crate::inbox::handler::transaction::{Applier, ensure_ended};
-use crate::inbox::handler::{self, EventTimes, HandlerError, TransactionFn};
+use crate::inbox::handler::{self, EventTimes, HandlerError};
 use crate::inbox::rollback::{changed_since, states};
 use crate::message::{Message, MessageId, NewMessage};
 use crate::store::quoted;
-
-/// The source of every event in a test.
-const SOURCE: &str = "test";
 
 /// Delivers events to a service's functions, and lists what was enqueued. It contacts no broker.
 ///
@@ -77,8 +75,8 @@ impl Test {
 
     /// Delivers an event as production would, and commits.
     ///
-    /// The function runs twice. The first call is the *rollback check*: it is rolled back, and must leave
-    /// every table unchanged.
+    /// The function runs twice, with both of its steps if it has two. The first time is the *rollback check*:
+    /// it is rolled back, and must leave every table unchanged.
     ///
     /// # Errors
     /// The function's own error, or what else would have failed the event.
@@ -130,11 +128,12 @@ impl Test {
         event.times =
             EventTimes { enqueued_at: enqueued_at.unwrap_or_default(), since_first_try: self.since_first_try };
 
-        let function = Arc::clone(functions).combined(outbox.clone());
+        let first_step = Arc::clone(functions).first_step(outbox.clone());
         if self.checks_rollback {
-            self.check_rollback(&function, event.clone()).await?;
+            self.check_rollback(&first_step, event.clone()).await?;
         }
 
+        let function = first_step(event.clone()).await?;
         let applier = Applier::new(&quoted(schema));
         let mut connection = pool.acquire().await?;
         let mut tx = connection.begin().await?;
@@ -143,13 +142,21 @@ impl Test {
         ensure_ended(&connection).inspect_err(|_| connection.close_on_drop())
     }
 
-    async fn check_rollback(&self, function: &TransactionFn, event: handler::Event) -> Result<(), HandlerError> {
+    async fn check_rollback(&self, first_step: &FirstStep, event: handler::Event) -> Result<(), HandlerError> {
         let pool = &self.service.pool;
         let name = event.event_type.clone();
         let before = states(&mut *pool.acquire().await?).await?;
-        let mut tx = pool.begin().await?;
-        let result = function(event, &mut tx).await;
-        tx.rollback().await?;
+
+        let result = match first_step(event.clone()).await {
+            Ok(function) => {
+                let mut tx = pool.begin().await?;
+                let result = function(event, &mut tx).await;
+                tx.rollback().await?;
+                result
+            }
+            Err(error) => Err(error),
+        };
+
         let changed = Vec::from_iter(changed_since(&before, &mut *pool.acquire().await?).await?).join(", ");
         assert!(
             changed.is_empty(),
@@ -211,5 +218,5 @@ fn arriving(id: MessageId, message: &NewMessage, headers_json: String) -> Result
         created_at: DateTime::UNIX_EPOCH,
         age: Duration::ZERO,
     };
-    handler::Event::new(&claimed.decoded(), SOURCE)
+    handler::Event::new(&claimed.decoded(), TEST_SOURCE)
 }

@@ -8,9 +8,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ordered_outbox::service::{Event, EventType, HandlerError, Service, Tx};
+use ordered_outbox::service::{Event, EventType, Functions, HandlerError, Service, Tx};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use sqlx::PgTransaction;
 use sqlx::postgres::PgPoolOptions;
 use tempfile::TempDir;
 use test_support::eventually;
@@ -19,6 +20,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::fixture::{App, BILLED, STEP, assert_has, book};
 
+const CHARGE: EventType<String> = EventType::new("order", "Charge");
 const NOTED: EventType<String> = EventType::new("order", "Noted");
 
 const SIGABRT: i32 = 6;
@@ -46,7 +48,7 @@ fn overflow(depth: u64) -> u64 {
 }
 
 /// The release `buggy` crashes on the payload `poison`, `broken` on every event, and `fixed` on none.
-async fn handle(event: Event<String>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn work((): &(), event: &Event<String>) -> Result<(), HandlerError> {
     let release = std::env::var("RELEASE")?;
     let payload = event.payload.as_str();
 
@@ -69,7 +71,17 @@ async fn handle(event: Event<String>, tx: &mut Tx<'_>) -> Result<(), HandlerErro
         }
         _ => {}
     }
+    Ok(())
+}
+
+async fn handle(event: Event<String>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+    work(&(), &event).await?;
     book(event, tx).await
+}
+
+async fn record((): &(), event: Event<String>, (): (), tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
+    sqlx::query("INSERT INTO entries (value) VALUES ($1)").bind(event.payload).execute(&mut **tx).await?;
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -84,6 +96,7 @@ async fn the_crashing_application() {
     let service = Service::new("shop", pool)
         .on(STEP, handle)
         .on(BILLED, handle)
+        .functions(Functions::new(()).on_remote(CHARGE, work, record))
         .ignore(NOTED.name())
         .handle_own("order")
         .route("invoice", "inbox:ledger")
@@ -280,6 +293,11 @@ async fn an_own_event_that_overflows_the_stack_is_a_gate_until_it_is_retried() {
     assert_has(&supervisor.app.run(&format!("retry row:{id}")), "exit 0");
     eventually("both are applied", || supervisor.has(OWN, "bad", &["done", "done"])).await;
     assert!(supervisor.app.entries().await.ends_with(&["poison".to_owned(), "behind".to_owned()]));
+}
+
+#[tokio::test]
+async fn a_remote_call_that_overflows_the_stack_is_a_gate() {
+    gate_among_neighbours(Part { event_type: CHARGE, ..OWN }).await;
 }
 
 #[tokio::test]

@@ -19,6 +19,7 @@ mod pool;
 mod protection;
 mod readers;
 mod readiness;
+mod remote;
 mod settings;
 mod starts;
 mod stored_once;

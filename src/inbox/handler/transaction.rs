@@ -58,11 +58,7 @@ impl Applier {
         event: Event,
         function: &TransactionFn,
     ) -> Result<Uncommitted, HandlerError> {
-        let (transaction_id, is_new): (i64, bool) = sqlx::query_as(AssertSqlSafe(Arc::clone(&self.apply)))
-            .bind(idempotency_key)
-            .fetch_one(&mut **tx)
-            .await
-            .map_err(HandlerError::of(APPLY_FAILED))?;
+        let (transaction_id, is_new) = self.record(tx, idempotency_key).await?;
 
         if is_new {
             let call = AssertUnwindSafe(async { function(event, tx).await });
@@ -75,6 +71,24 @@ impl Applier {
 
         // The record of a duplicate may be that of a request which then failed.
         Ok(Uncommitted { transaction_id, reply: if is_new { Reply::Recorded } else { Reply::None } })
+    }
+
+    /// Whether the message has been applied. It rejects what [`apply`](Self::apply) would, and changes nothing.
+    pub(super) async fn is_recorded(
+        &self,
+        connection: &mut PgConnection,
+        idempotency_key: &str,
+    ) -> Result<bool, HandlerError> {
+        let mut tx = connection.begin().await.map_err(HandlerError::of("BEGIN failed"))?;
+        let (_, is_new) = self.record(&mut tx, idempotency_key).await?;
+        tx.rollback().await.map_err(HandlerError::of("ROLLBACK failed"))?;
+        Ok(!is_new)
+    }
+
+    /// Returns the transaction's id, and whether the message is new.
+    async fn record(&self, tx: &mut PgConnection, idempotency_key: &str) -> Result<(i64, bool), HandlerError> {
+        let apply = sqlx::query_as(AssertSqlSafe(Arc::clone(&self.apply))).bind(idempotency_key);
+        apply.fetch_one(tx).await.map_err(HandlerError::of(APPLY_FAILED))
     }
 
     /// Checks and commits. A COMMIT alone reports success for an aborted transaction, and outside of one.
