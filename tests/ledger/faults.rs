@@ -15,6 +15,7 @@ use crate::entries::Entry;
 use crate::kafka::Kafka;
 use crate::mistakes::Mistake;
 use crate::once::Dispatcher;
+use crate::provider::Call;
 use crate::service::{self, Failure, Replica};
 use crate::system::System;
 use crate::tap::{Caught, Point, Tap};
@@ -44,6 +45,7 @@ pub(crate) enum Fault {
     Kafka(Kafka),
     Dispatcher(Dispatcher),
     Replica(Replica),
+    Call(Call),
 }
 
 /// Tracks run concurrently, each one fault at a time, with this maximum pause in milliseconds.
@@ -147,15 +149,18 @@ const ONCE_TRACKS: [Track; 2] = [
 ];
 
 /// A Rust service has these instead.
-const SERVICE_TRACKS: [Track; 3] = [
+const SERVICE_TRACKS: [Track; 4] = [
     (
         1_000,
         &[
             Fault::Replica(Replica::KilledBeforeCommit),
             Fault::Replica(Replica::KilledAfterCommit),
             Fault::Replica(Replica::Frozen),
+            Fault::Call(Call::ReplicaKilled),
+            Fault::Call(Call::ReplicaFrozen),
         ],
     ),
+    (10_000, &[Fault::Call(Call::ProviderDown), Fault::Call(Call::ProviderSlow)]),
     (
         1_000,
         &[
@@ -249,6 +254,7 @@ impl Fault {
             Self::HandlerKilledAfterCommit => Point::Committed,
             Self::HandlerRejectsInRun | Self::HandlerKilledInRun => Point::Joined,
             Self::Careless(_) => Point::Mistaken,
+            Self::Call(_) => Point::Charged,
             Self::Dispatcher(fault) => fault.point(),
         }
     }
@@ -262,6 +268,7 @@ impl Fault {
             Self::Kafka(fault) => return fault.inject(system, outage).await,
             Self::Dispatcher(fault) => return fault.inject(system).await,
             Self::Replica(fault) => return fault.inject(system, outage).await,
+            Self::Call(fault) => return fault.inject(system, outage).await,
             _ => {}
         }
         let tap = &system.tap;
@@ -351,7 +358,8 @@ impl Fault {
             | Self::Mirror(_)
             | Self::Kafka(_)
             | Self::Dispatcher(_)
-            | Self::Replica(_) => {
+            | Self::Replica(_)
+            | Self::Call(_) => {
                 unreachable!("it catches no message")
             }
         }

@@ -25,6 +25,7 @@ mod operator;
 mod pooler;
 mod process;
 mod producer;
+mod provider;
 mod proxy;
 mod replica;
 mod restore;
@@ -35,6 +36,8 @@ mod tap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use mistakes::Mistake;
+use service::Failure;
 use system::System;
 use tap::Point;
 
@@ -138,8 +141,9 @@ async fn endure(run: &Run, system: &System) -> Vec<String> {
     let mut violations = findings.violations();
     violations.extend(checks::gates_on_arrival(gates.values().flatten().map(|(_, cause)| cause)));
     let at_handler = gates.iter().filter(|(id, _)| id.starts_with(system.inbox.schema)).flat_map(|(_, seen)| seen);
-    // A service rolls back each mistake of a function, so none of them excuses a gate.
-    let is_excused = |entry| !system.has_service() && system.tap.mistake_with(entry).is_some();
+    // A service rolls back each mistake of a function, unless that has ended the transaction itself.
+    let needs_operator = |mistake| !system.has_service() || mistake == Mistake::InFunction(Failure::Rollback);
+    let is_excused = |entry| system.tap.mistake_with(entry).is_some_and(needs_operator);
     violations.extend(checks::false_gates(at_handler, is_excused));
     violations.extend((dead_letters > 0).then(|| format!("{dead_letters} messages in the dead-letter queue")));
     // P7: only outages happen to the senders.
@@ -155,6 +159,9 @@ async fn endure(run: &Run, system: &System) -> Vec<String> {
         let purged = consumers::purged(&system.outbox).await;
         println!("{purged} messages were purged");
         violations.extend((purged == 0).then(|| "the purge has deleted nothing".to_owned()));
+    }
+    if system.has_service() {
+        violations.extend(system.provider.violations(&produced, &system.tap));
     }
     violations.extend(unrecovered);
     violations.extend(undrained);

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use sqlx::PgPool;
+use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::entries::WRITE;
-use crate::{database, setting};
+use crate::{database, provider, setting};
 
 /// The faults leave the handler less time than the producers' full rate needs. Above this backlog the
 /// producers slow down, so that a run of any length can drain.
@@ -25,11 +25,13 @@ async fn process() {
     let inbox = database::pool(&std::env::var("LEDGER_INBOX_URL").unwrap());
     let mut random = StdRng::seed_from_u64(std::env::var("LEDGER_SEED").unwrap().parse().unwrap());
     let usual_pause = setting("LEDGER_PAUSE_MS").map_or(MAX_PAUSE, Duration::from_millis);
+    let statement =
+        if setting("LEDGER_CHARGES") == Some(1) { provider::write_with_charges() } else { WRITE.to_owned() };
     loop {
         let is_hot = random.random_bool(0.3);
         let account = random.random_range(if is_hot { 0..3 } else { 3..30 });
         let amounts: Vec<_> = (0..random.random_range(1..=4)).map(|_| random.random_range(1..1_000_000)).collect();
-        if let Err(error) = write(&pool, account, &amounts, random.random_bool(0.9)).await {
+        if let Err(error) = write(&pool, &statement, account, &amounts, random.random_bool(0.9)).await {
             eprintln!("{error}");
         }
         let max_pause = if is_behind(&inbox).await { MAX_PAUSE_WITH_BACKLOG } else { usual_pause };
@@ -44,10 +46,10 @@ async fn is_behind(inbox: &PgPool) -> bool {
     matches!(backlog, Ok(Ok(backlog)) if backlog > MAX_BACKLOG)
 }
 
-async fn write(pool: &PgPool, account: i32, amounts: &[i32], commits: bool) -> sqlx::Result<()> {
+async fn write(pool: &PgPool, statement: &str, account: i32, amounts: &[i32], commits: bool) -> sqlx::Result<()> {
     let mut tx = pool.begin().await?;
     for cents in amounts {
-        sqlx::query(WRITE).bind(account).bind(cents).execute(&mut *tx).await?;
+        sqlx::query(AssertSqlSafe(statement)).bind(account).bind(cents).execute(&mut *tx).await?;
     }
     if commits { tx.commit().await } else { tx.rollback().await }
 }

@@ -4,7 +4,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use ordered_outbox::DispatcherConfig;
-use ordered_outbox::service::{EventType, HandlerError, Service, Tx};
+use ordered_outbox::service::{EventType, HandlerError, Service};
+use sqlx::PgConnection;
 use tokio::time::{Instant, sleep};
 
 use crate::application::{self, API_SERVED};
@@ -59,7 +60,7 @@ fn apply_settings(config: &mut DispatcherConfig) {
 }
 
 /// The start of every function. The tap may stall it here, with its transaction open.
-pub(crate) async fn begin(tap: &Remote, entry: Entry, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+pub(crate) async fn begin(tap: &Remote, entry: Entry, tx: &mut PgConnection) -> Result<(), HandlerError> {
     application::enter_tenant(tx, &format!("tenant-{}", entry.account)).await?;
     tap.pass(Point::Applying, entry).await;
     Ok(())

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ordered_outbox::service::{Event, HandlerError, Outbox, Tx};
 use serde::{Deserialize, Serialize};
-use sqlx::Executor as _;
+use sqlx::{Executor as _, PgConnection};
 use test_support::link::{Link, State};
 use test_support::server::Server;
 use tokio::time::{Instant, sleep};
@@ -16,6 +16,7 @@ use crate::database::Database;
 use crate::direct::wait_for;
 use crate::entries::Entry;
 use crate::mistakes::Mistake;
+use crate::provider::Payments;
 use crate::replica::{self, BOOKED, variable};
 use crate::system::System;
 use crate::tap::{Caught, Point, Remote};
@@ -37,6 +38,7 @@ async fn sender() {
 #[ignore = "a child process of the chaos run"]
 async fn consumer() {
     replica::run("billing", |service, tap| {
+        let service = service.functions(Payments::functions(tap.clone()));
         let service =
             service.on(BOOKED, async move |event: Event<Entry>, tx: &mut Tx<'_>| book(&tap, event.payload, tx).await);
         match std::env::var("LEDGER_QUEUE_URL") {
@@ -47,7 +49,7 @@ async fn consumer() {
     .await;
 }
 
-async fn book(tap: &Remote, entry: Entry, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+pub(crate) async fn book(tap: &Remote, entry: Entry, tx: &mut PgConnection) -> Result<(), HandlerError> {
     if !tap.pass(Point::Requested, entry).await {
         return Err(HandlerError::permanent("injected rejection"));
     }
@@ -70,12 +72,12 @@ pub(crate) enum Failure {
     Panic,
     /// The function succeeds, but its transaction is aborted.
     IgnoredSqlError,
-    /// The function succeeds outside of a transaction.
+    /// The function succeeds outside of a transaction. That is a gate, which the operator retries.
     Rollback,
 }
 
 impl Failure {
-    async fn cause(self, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+    async fn cause(self, tx: &mut PgConnection) -> Result<(), HandlerError> {
         match self {
             Self::Error => return Err("injected error".into()),
             Self::Deferral => return Err(HandlerError::deferred("injected deferral", Duration::from_secs(1))),
@@ -191,7 +193,7 @@ fn message(entry: Entry, condition: &str) -> String {
     )
 }
 
-async fn has_message(system: &System, entry: Entry, condition: &str) -> Option<()> {
+pub(crate) async fn has_message(system: &System, entry: Entry, condition: &str) -> Option<()> {
     wait_for(&system.inbox, &message(entry, condition)).await.map(drop)
 }
 

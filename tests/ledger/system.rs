@@ -19,6 +19,7 @@ use crate::entries::ACCOUNTS;
 use crate::kafka::{Cluster, TOPIC};
 use crate::mistakes::BALANCE;
 use crate::process::{self, Process, entry_point};
+use crate::provider::Provider;
 use crate::proxy::Proxy;
 use crate::service::Address;
 use crate::tap::Tap;
@@ -59,6 +60,8 @@ pub(crate) struct System {
     /// Only a Rust service has one.
     pub(crate) address: Option<Address>,
     pub(crate) tap: Arc<Tap>,
+    /// Only a Rust service calls it.
+    pub(crate) provider: Arc<Provider>,
     pub(crate) outbox: Database,
     /// The handler's side. If messages are stored once, it is the outbox again, with the handler's ledger.
     pub(crate) inbox: Database,
@@ -113,6 +116,7 @@ impl System {
             webhook: None,
             address: None,
             tap,
+            provider: Arc::default(),
             outbox,
             inbox,
             stores_once,
@@ -179,10 +183,11 @@ impl System {
     /// Starts the replicas of the consumer and, in front of a queue, the service that sends.
     async fn start_services(&mut self, queue: &str, proxy: &Arc<Proxy>) {
         let tap_url = Arc::clone(&self.tap).listen().await;
+        let provider_url = Arc::clone(&self.provider).listen(Arc::clone(&self.tap)).await;
         let address = Address::of(&self.inbox).await;
         for number in 0..RECEIVERS {
             let mut command = replica::command("service::consumer", &self.inbox, &SETTINGS, &tap_url, number);
-            command.env("LEDGER_DATABASE_URL", address.url());
+            command.env("LEDGER_DATABASE_URL", address.url()).env("LEDGER_PROVIDER", &provider_url);
             if !self.stores_once {
                 command.env("LEDGER_QUEUE_URL", queue).env("AWS_ENDPOINT_URL", proxy.listen(Some(number)).await);
             }
@@ -204,6 +209,7 @@ impl System {
             let mut command = entry_point("producer::process", &self.outbox.url);
             command.env("LEDGER_SEED", seed.wrapping_add(n).to_string()).env("LEDGER_INBOX_URL", &self.inbox.url);
             command.env("LEDGER_PAUSE_MS", max_pause.as_millis().to_string());
+            command.env("LEDGER_CHARGES", u8::from(self.has_service()).to_string());
             self.producers.push(Process::start(&format!("{}-producer-{n}", self.destination), command));
         }
     }

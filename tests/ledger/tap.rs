@@ -44,6 +44,10 @@ pub(crate) enum Point {
     Failed,
     /// The handler was told to reject it.
     Rejected,
+    /// The provider has charged it, now or earlier, and has not responded yet.
+    Charged,
+    /// The provider is down.
+    ChargeRefused,
 }
 
 #[derive(Default)]
