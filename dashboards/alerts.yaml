@@ -658,6 +658,51 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxbreakeropen
           console_url: *overview
 
+      # A deferral opens no breaker, so this is what names a provider that is down. The oldest message's
+      # age pages. One failure leaves the window before `for` elapses.
+      - alert: OutboxCallsFailing
+        expr: |
+          sum by (namespace, outbox, queue) (
+            increase(outbox_publish_duration_seconds_count{job="outbox", queue=~"handler:.+", result=~"failed|timed_out"}[2m])
+          ) > 0
+          unless
+          sum by (namespace, outbox, queue) (
+            increase(outbox_publish_duration_seconds_count{job="outbox", queue=~"handler:.+", result="published"}[2m])
+          ) > 0
+        for: 3m
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}Every call of {{ $labels.queue }} fails or is
+            deferred.
+          description: >-
+            Its provider may be down. Its events use no attempts, and other event types go on.
+          runbook_url: docs/operations/runbook.md#outboxcallsfailing
+          console_url: *overview
+
+      # A destination that is down is a bottleneck too, so calls must also succeed.
+      - alert: OutboxCallsAtLimit
+        expr: |
+          min by (namespace, outbox, queue) (
+            outbox_bottleneck_ratio{job="outbox", queue=~"handler:.+", bottleneck="handler"}
+          ) > 0.8
+          and
+          sum by (namespace, outbox, queue) (
+            increase(outbox_publish_duration_seconds_count{job="outbox", queue=~"handler:.+", result="published"}[2m])
+          ) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}{{ $labels.queue }} is at its limit of calls
+            in every replica.
+          description: >-
+            Its events wait in the table. The provider has become slower, or there are more events.
+          runbook_url: docs/operations/runbook.md#outboxcallsatlimit
+          console_url: *overview
+
       # Already repaired, but it indicates a manual change or a bug. The window keeps it visible for
       # an hour.
       - alert: OutboxStrandedHeads

@@ -891,6 +891,64 @@ tests:
         exp_samples: [{labels: '{}', value: 1}]
 
   # ---------------------------------------------------------------------------------------------------------------------
+  - name: an event type whose calls all fail is a ticket until one succeeds, unlike one whose calls fail in part
+    interval: 15s
+    input_series:
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", instance="a", queue="handler:order.Charge", result="failed"}', values: '0+1x60'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", instance="a", queue="handler:order.Charge", result="published"}', values: '5x40 6+1x19'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", instance="a", queue="handler:order.Ship", result="failed"}', values: '0+1x60'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", instance="a", queue="handler:order.Ship", result="published"}', values: '0+1x60'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", instance="a", queue="handler", result="failed"}', values: '0+1x60'}
+    alert_rule_test:
+      - {eval_time: 2m30s, alertname: OutboxCallsFailing}
+      - eval_time: 4m
+        alertname: OutboxCallsFailing
+        exp_alerts:
+          - exp_labels: {severity: ticket, queue: "handler:order.Charge"}
+            exp_annotations:
+              summary: Every call of handler:order.Charge fails or is deferred.
+              description: Its provider may be down. Its events use no attempts, and other event types go on.
+              runbook_url: docs/operations/runbook.md#outboxcallsfailing
+              console_url: http://127.0.0.1:9470/
+      - {eval_time: 11m, alertname: OutboxCallsFailing}
+
+  - name: calls that failed and were then recorded are no ticket in a quiet service
+    interval: 15s
+    input_series:
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", instance="a", queue="handler:order.Charge", result="failed"}', values: '0 2 4x38'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", instance="a", queue="handler:order.Charge", result="published"}', values: '0 0 0 2x37'}
+    alert_rule_test:
+      - {eval_time: 4m30s, alertname: OutboxCallsFailing}
+
+  # ---------------------------------------------------------------------------------------------------------------------
+  - name: an event type at its limit in every replica is a ticket, unless it is down
+    interval: 15s
+    input_series:
+      - {series: 'outbox_bottleneck_ratio{job="outbox", instance="a", queue="handler:order.Charge", bottleneck="handler"}', values: '1x40'}
+      - {series: 'outbox_bottleneck_ratio{job="outbox", instance="b", queue="handler:order.Charge", bottleneck="handler"}', values: '0.9x40'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", instance="a", queue="handler:order.Charge", result="published"}', values: '0+9x40'}
+      - {series: 'outbox_bottleneck_ratio{job="outbox", instance="a", queue="handler:order.Ship", bottleneck="handler"}', values: '1x40'}
+      - {series: 'outbox_bottleneck_ratio{job="outbox", instance="b", queue="handler:order.Ship", bottleneck="handler"}', values: '0.5x40'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", instance="a", queue="handler:order.Ship", result="published"}', values: '0+9x40'}
+      - {series: 'outbox_bottleneck_ratio{job="outbox", instance="a", queue="handler:order.Mail", bottleneck="handler"}', values: '1x40'}
+      - {series: 'outbox_bottleneck_ratio{job="outbox", instance="b", queue="handler:order.Mail", bottleneck="handler"}', values: '1x40'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", instance="a", queue="handler:order.Mail", result="published"}', values: '9x40'}
+      - {series: 'outbox_bottleneck_ratio{job="outbox", instance="a", queue="handler", bottleneck="handler"}', values: '1x40'}
+      - {series: 'outbox_bottleneck_ratio{job="outbox", instance="b", queue="handler", bottleneck="handler"}', values: '1x40'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", instance="a", queue="handler", result="published"}', values: '0+9x40'}
+    alert_rule_test:
+      - {eval_time: 4m30s, alertname: OutboxCallsAtLimit}
+      - eval_time: 6m
+        alertname: OutboxCallsAtLimit
+        exp_alerts:
+          - exp_labels: {severity: ticket, queue: "handler:order.Charge"}
+            exp_annotations:
+              summary: handler:order.Charge is at its limit of calls in every replica.
+              description: Its events wait in the table. The provider has become slower, or there are more events.
+              runbook_url: docs/operations/runbook.md#outboxcallsatlimit
+              console_url: http://127.0.0.1:9470/
+
+  # ---------------------------------------------------------------------------------------------------------------------
   - name: a backlog that grows for three quarters of an hour is a ticket, estimated in steps or not
     interval: 15s
     input_series:
