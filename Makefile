@@ -310,6 +310,10 @@ bench-capacity: up ## Compare the adaptive concurrency with fixed ones [PARTS=1s
 	@$(WITH_SERVICES) PATH="$(CURDIR)/benches/peers/node_modules/.bin:$$PATH" \
 		node benches/peers/capacity/main.mjs "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
 
+.PHONY: bench-provider
+bench-provider: up ## Measure calls to a slow provider, outside and inside the transaction [QUICK=1 PARTS=suspects]
+	@$(WITH_SERVICES) QUICK=$(QUICK) cargo bench --bench slow_provider -- $(PARTS)
+
 .PHONY: bench-consumer
 bench-consumer: up ## Measure a consumer's deduplication cost per message
 	@$(WITH_SERVICES) benches/consumer.py
