@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Result;
 use axum::routing::{post, put};
@@ -18,6 +19,7 @@ pub struct FakeProvider(Arc<Mutex<Books>>);
 #[derive(Default)]
 pub struct Books {
     pub is_down: bool,
+    pub latency: Duration,
     pub requests: usize,
     /// The first request with each idempotency key, and its decision.
     pub by_key: BTreeMap<String, (Value, Decision)>,
@@ -30,6 +32,7 @@ impl FakeProvider {
             .route("/charges", post(decide))
             .route("/refunds", post(decide))
             .route("/outage", put(set_down(true)).delete(set_down(false)))
+            .route("/latency/{milliseconds}", put(set_latency))
             .with_state(self.clone())
     }
 
@@ -38,11 +41,18 @@ impl FakeProvider {
     }
 }
 
+async fn set_latency(State(fake): State<FakeProvider>, Path(milliseconds): Path<u64>) {
+    fake.books().latency = Duration::from_millis(milliseconds);
+}
+
 async fn decide(
     State(fake): State<FakeProvider>,
     headers: HeaderMap,
     Json(body): Json<Value>,
 ) -> Result<Json<Decision>> {
+    let latency = fake.books().latency;
+    tokio::time::sleep(latency).await;
+
     let mut books = fake.books();
     books.requests += 1;
     if books.is_down {

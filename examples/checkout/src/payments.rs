@@ -1,7 +1,8 @@
 //! Charges and refunds orders at the provider.
 //!
-//! No rollback undoes a call to the provider, so each has an idempotency key. That is made from the
-//! order's id, because a message that is enqueued again after a restore has a new `event.id`.
+//! Each call runs outside any transaction, and a second function then records its result. A crash between
+//! the two repeats the call, so each has an idempotency key. That is made from the order's id, because a
+//! message that is enqueued again after a restore has a new `event.id`.
 
 use ordered_outbox::service::{Event, Functions, HandlerError, Outbox, Service};
 use sqlx::{PgPool, PgTransaction};
@@ -14,12 +15,10 @@ use crate::provider::{Decision, Provider, ProviderError};
 const OUTBOX: Outbox = Outbox::new();
 
 pub fn service(pool: PgPool, provider: Provider) -> Service {
-    let functions =
-        Functions::with_classifier(provider, classify).on(ORDER_PLACED, charge).on(REFUND_REQUESTED, refund);
-
-    // Otherwise a slow provider looks like a full pool, and the dispatcher makes fewer calls at once.
-    let connections = pool.options().get_max_connections();
-    Service::new("payments", pool).functions(functions).min_concurrency(connections)
+    let functions = Functions::with_classifier(provider, classify)
+        .on_remote(ORDER_PLACED, charge, record_charge)
+        .on_remote(REFUND_REQUESTED, refund, record_refund);
+    Service::new("payments", pool).functions(functions)
 }
 
 /// Says what each error means for its event. Any other error is retried with backoff.
@@ -31,9 +30,18 @@ fn classify(error: anyhow::Error) -> HandlerError {
     }
 }
 
-async fn charge(provider: &Provider, event: Event<Order>, tx: &mut PgTransaction<'_>) -> anyhow::Result<()> {
+pub async fn charge(provider: &Provider, event: &Event<Order>) -> anyhow::Result<Decision> {
+    provider.post("charges", &format!("charge-{}", event.aggregate_id), &event.payload).await
+}
+
+async fn record_charge(
+    _: &Provider,
+    event: Event<Order>,
+    decision: Decision,
+    tx: &mut PgTransaction<'_>,
+) -> anyhow::Result<()> {
     let order_id = &event.aggregate_id;
-    let outcome = match provider.post("charges", &format!("charge-{order_id}"), &event.payload).await? {
+    let outcome = match decision {
         Decision::Approved { id } => {
             let insert = "INSERT INTO payments (order_id, charge_id) VALUES ($1, $2)";
             sqlx::query(insert).bind(order_id).bind(&id).execute(&mut **tx).await?;
@@ -45,15 +53,24 @@ async fn charge(provider: &Provider, event: Event<Order>, tx: &mut PgTransaction
     Ok(())
 }
 
-async fn refund(provider: &Provider, event: Event<Charge>, tx: &mut PgTransaction<'_>) -> anyhow::Result<()> {
-    let order_id = &event.aggregate_id;
-    let id = match provider.post("refunds", &format!("refund-{order_id}"), &event.payload).await? {
-        Decision::Approved { id } => id,
+/// Returns the refund's id.
+async fn refund(provider: &Provider, event: &Event<Charge>) -> anyhow::Result<String> {
+    match provider.post("refunds", &format!("refund-{}", event.aggregate_id), &event.payload).await? {
+        Decision::Approved { id } => Ok(id),
         // The customer is still owed this money, so an operator must decide.
-        Decision::Declined { reason } => return Err(ProviderError::Rejected(reason).into()),
-    };
+        Decision::Declined { reason } => Err(ProviderError::Rejected(reason).into()),
+    }
+}
+
+async fn record_refund(
+    _: &Provider,
+    event: Event<Charge>,
+    refund_id: String,
+    tx: &mut PgTransaction<'_>,
+) -> anyhow::Result<()> {
+    let order_id = &event.aggregate_id;
     let update = "UPDATE payments SET refund_id = $2 WHERE order_id = $1 RETURNING order_id";
-    sqlx::query(update).bind(order_id).bind(id).fetch_one(&mut **tx).await?;
+    sqlx::query(update).bind(order_id).bind(refund_id).fetch_one(&mut **tx).await?;
     OUTBOX.enqueue(tx, PAYMENT_REFUNDED.message(order_id, &event.payload)?).await?;
     Ok(())
 }

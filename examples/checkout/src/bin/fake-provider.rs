@@ -1,4 +1,5 @@
 //! Stands in for the payment provider. `PUT /outage` takes it down, and `DELETE /outage` brings it back.
+//! `PUT /latency/2000` makes each request take 2 s.
 
 use checkout::fake_provider::FakeProvider;
 use checkout::process::{serve, var};

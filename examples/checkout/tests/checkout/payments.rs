@@ -4,8 +4,8 @@ use axum::Router;
 use checkout::events::{ORDER_PLACED, PAYMENT_CAPTURED};
 use checkout::fake_provider::FakeProvider;
 use checkout::payments;
-use checkout::provider::Provider;
-use ordered_outbox::service::{FailureKind, Test};
+use checkout::provider::{Decision, Provider};
+use ordered_outbox::service::{Event, FailureKind, Test};
 use sqlx::PgPool;
 
 use crate::support::{Result, order, serve};
@@ -14,12 +14,20 @@ async fn payments(pool: PgPool, provider: Router) -> Result<Test> {
     Ok(payments::service(pool, Provider::new(serve(provider).await?)?).test().await?)
 }
 
+#[tokio::test]
+async fn the_call_needs_no_database() -> Result {
+    let provider = Provider::new(serve(FakeProvider::default().api()).await?)?;
+    let event = Event::for_test(ORDER_PLACED, "order-1", order("declined"));
+    assert!(matches!(payments::charge(&provider, &event).await?, Decision::Declined { .. }));
+    Ok(())
+}
+
 #[sqlx::test(migrations = "migrations/payments")]
 async fn a_retry_after_a_rollback_charges_once(pool: PgPool) -> Result {
     let provider = FakeProvider::default();
     let test = payments(pool, provider.api()).await?;
 
-    // This calls the function twice, and rolls the first call back.
+    // This runs both steps twice, and rolls the first record back.
     test.deliver(ORDER_PLACED, "order-1", &order("visa")).await?;
 
     assert_eq!(provider.books().requests, 2);
