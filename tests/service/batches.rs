@@ -52,9 +52,9 @@ async fn each_message_has_its_own_transaction() {
 
 #[tokio::test]
 async fn a_lost_transaction_commits_nothing_and_ends_the_request() {
-    for mistake in ["swallow", "restart"] {
+    for (mistake, class) in [("swallow", "backoff"), ("restart", "permanent")] {
         let app = App::new().await;
-        assert_eq!(requests(&app, &["first", mistake, "last"]).await.concat(), ["published", "backoff"]);
+        assert_eq!(requests(&app, &["first", mistake, "last"]).await.concat(), ["published", class]);
         assert_eq!(app.entries().await, ["first"]);
     }
 }
