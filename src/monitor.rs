@@ -197,7 +197,7 @@ impl Monitor {
         let Some((health, store)) = dispatcher else { return Ok(()) };
 
         if !health.is_dispatching() {
-            return Err("stopping".into());
+            return Err(if health.is_stopping() { "stopping" } else { "starting" }.into());
         }
         if let Some(obstacle) = obstacle {
             return Err(obstacle);

@@ -52,6 +52,11 @@ impl Health {
         state.is_running && state.stopping_since.is_none()
     }
 
+    #[cfg(feature = "monitoring")]
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.lock().stopping_since.is_some()
+    }
+
     /// Why the dispatcher needs a restart, if it does: a loop exited unexpectedly, or one database
     /// call has hung for over 2 minutes. A database or broker outage is not reported, since a
     /// restart would not help.
