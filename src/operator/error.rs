@@ -95,6 +95,16 @@ pub enum OperatorError {
         /// Similar known names, best match first.
         suggestions: Vec<String>,
     },
+    /// The destination is one event type of a handler, which no hold can name.
+    #[error(
+        "the event type `{}` cannot be held alone: hold its aggregate type, or the destination `handler`",
+        event_type.escape_debug()
+    )]
+    #[non_exhaustive]
+    HoldOfEventType {
+        /// The event type, after its aggregate type and a dot.
+        event_type: String,
+    },
     /// Releasing the hold could reorder the aggregate's messages.
     #[error(
         "a move between shards holds this aggregate, and releasing it could reorder its messages: use `outbox move`, or \

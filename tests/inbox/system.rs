@@ -318,6 +318,13 @@ async fn holding_an_unknown_inbox_gets_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn holding_an_applications_handler_gets_no_warning() {
+    let system = System::new("").await;
+    let ran = system.ok("hold --service=shop --destination=handler --in-advance --reason=restore");
+    assert_eq!(ran.stderr, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_route_without_traffic_has_no_difference() {
     let system = System::new("").await;
     system.ok("run --service=shop --drain");

@@ -381,9 +381,19 @@ async fn a_failing_provider_opens_only_its_own_breaker_and_the_status_names_it()
     assert_has(&app.run("status"), "queue handler:order.Charge");
     let attempts = "SELECT DISTINCT attempts::text FROM outbox WHERE event_type = 'Charge' AND status <> 'processing'";
     assert_eq!(app.texts(attempts).await, ["0"]);
-    assert_has(&app.run("hold --destination=handler:order.Charge --reason=test").stderr, "`handler`");
-    assert_eq!(app.texts("SELECT name FROM outbox_hold").await, [""; 0], "that hold would have no effect");
     running.stop().await;
+}
+
+#[tokio::test]
+async fn a_hold_on_the_name_of_one_event_type_is_refused() {
+    let app = App::new().await;
+    own(&app.pool, Provider::new(&app.pool).functions()).migrate().await.unwrap();
+
+    for option in ["", " --in-advance"] {
+        let ran = app.run(&format!("hold --destination=handler:order.Charge --reason=test{option}"));
+        assert_has(&ran.stderr, "hold its aggregate type, or the destination `handler`");
+    }
+    assert_eq!(app.texts("SELECT name FROM outbox_hold").await, [""; 0], "that hold would have no effect");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::{ArgGroup, Args};
 
+use crate::inbox::handler;
 use crate::input::name::Name;
 use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
@@ -85,7 +86,9 @@ impl What {
         let is_routed = members(typed).all(|member| part.destinations().any(|name| is_same(name, member)));
         // A route with a variable that is not set could lead anywhere.
         let is_unknown = part.destinations().any(|name| name.contains("${"));
-        (!is_routed && !is_unknown && !Kind::Webhook.matches(typed)).then_some(typed)
+        // An application's own handler is on no route of the file.
+        let is_handler = typed == handler::DESTINATION || Kind::Webhook.matches(typed);
+        (!is_routed && !is_unknown && !is_handler).then_some(typed)
     }
 
     pub(crate) async fn target(self, store: &Store) -> anyhow::Result<HoldTarget> {

@@ -91,13 +91,12 @@ impl HoldTarget {
     /// # Errors
     /// The target is unknown or already held, or the database failed.
     pub async fn hold(&self, store: &Store, by: &str, reason: &str) -> Result<(), OperatorError> {
+        self.reject_event_type()?;
+
         let known = registry::known(store, self.kind, &self.name).await?;
         let can_verify = self.kind != HoldKind::Queue || !known.is_empty();
         if can_verify && !known.contains(&self.name) {
-            // `outbox status` names the destination of one event type, but only its route can be held.
-            let is_of_event_type = self.input.split_once(':').is_some_and(|(route, _)| route == handler::DESTINATION);
-            let suggestions =
-                if is_of_event_type { vec![handler::DESTINATION.to_owned()] } else { similar(&self.name, known) };
+            let suggestions = similar(&self.name, known);
             return Err(OperatorError::UnknownName { kind: self.kind, name: self.name.clone(), suggestions });
         }
         self.hold_in_advance(store, by, reason).await
@@ -106,9 +105,20 @@ impl HoldTarget {
     /// Places a hold even if the name is not known yet.
     ///
     /// # Errors
-    /// The target is already held, or the database failed.
+    /// The target is already held or names one event type of a handler, or the database failed.
     pub async fn hold_in_advance(&self, store: &Store, by: &str, reason: &str) -> Result<(), OperatorError> {
+        self.reject_event_type()?;
         Ok(hold(store, self.kind, &self.name, by, reason).await?)
+    }
+
+    /// `outbox status` names the destination of one event type, but a hold on that name would stop nothing.
+    fn reject_event_type(&self) -> Result<(), OperatorError> {
+        match self.input.split_once(':') {
+            Some((handler::DESTINATION, event_type)) if self.kind == HoldKind::Queue => {
+                Err(OperatorError::HoldOfEventType { event_type: event_type.to_owned() })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Releases the hold, and returns the name under which it was stored.
