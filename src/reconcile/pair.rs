@@ -12,9 +12,10 @@ use super::report::{Parties, Reason, Totals};
 use super::scope::Scope;
 use super::{ReconcileError, Reconciliation, server};
 use crate::inbox::subscription::{self, Subscription};
-use crate::store::{Login, Store};
+use crate::inspect::surroundings::Surroundings;
+use crate::store::{Login, Store, StoreError};
 use crate::transport::inbox::watermark;
-use crate::{inbox, schema};
+use crate::{inbox, inspect, schema};
 
 /// What to compare.
 #[derive(Clone, Debug)]
@@ -77,8 +78,29 @@ pub(crate) struct Sighting {
     /// By the producer's clock.
     pub(crate) now: DateTime<Utc>,
     pub(crate) servers: ServerIds,
-    /// Identifies the consumer, however it was reached. `None` if it has no inbox.
-    pub(crate) inbox_source: Option<String>,
+    /// `None` if the consumer has no inbox.
+    pub(crate) inbox: Option<InboxIdentity>,
+}
+
+/// Tells an inbox from every other one, and outlasts a restart or a failover of its server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct InboxIdentity {
+    /// Inboxes that come from one template, dump or snapshot have the same.
+    pub(crate) source: String,
+    /// Its schema and database, and its declared name or else the address of its server.
+    pub(crate) place: String,
+}
+
+impl InboxIdentity {
+    async fn read(inbox: &Store, declared_name: Option<&str>) -> Result<Self, StoreError> {
+        // A pooler can choose the server by the user's name.
+        let login = inbox.pool().connect_options();
+        let address = format!("{}@{}:{}", login.get_username(), login.get_host(), login.get_port());
+
+        let Surroundings { database, schema, .. } = inspect::surroundings(inbox).await?;
+        let place = format!("{}/{database}/{}", declared_name.unwrap_or(&address), schema.unwrap_or_default());
+        Ok(Self { source: schema::source(inbox).await?, place })
+    }
 }
 
 impl Stores {
@@ -86,7 +108,8 @@ impl Stores {
         tokio::join!(self.producer.close(), self.consumer.close());
     }
 
-    pub(crate) async fn look(&self) -> Result<Sighting, ReconcileError> {
+    /// `declared_name` is the consumer's name in the file or in a service's builder.
+    pub(crate) async fn look(&self, declared_name: Option<&str>) -> Result<Sighting, ReconcileError> {
         use ReconcileError::{Consumer, Producer};
 
         let [producer, consumer] = [&self.producer, &self.consumer].map(|store| store.clone().with_query_timeout());
@@ -98,8 +121,9 @@ impl Stores {
         };
 
         let has_inbox = inbox::is_inbox(&consumer).await.map_err(Consumer)?;
-        let inbox_source = if has_inbox { Some(schema::source(&consumer).await.map_err(Consumer)?) } else { None };
-        Ok(Sighting { now: server::server(&producer).await.map_err(Producer)?.now, servers, inbox_source })
+        let inbox =
+            if has_inbox { Some(InboxIdentity::read(&consumer, declared_name).await.map_err(Consumer)?) } else { None };
+        Ok(Sighting { now: server::server(&producer).await.map_err(Producer)?.now, servers, inbox })
     }
 }
 

@@ -57,7 +57,7 @@ pub(crate) struct ServerIds {
 /// The state of one schedule. Replicas share it as JSON, so a new field needs a default.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Progress {
-    servers: ServerIds,
+    pub(super) servers: ServerIds,
     compared_until: SendPosition,
     pub(crate) findings: Findings,
     pub(crate) full_due_at: DateTime<Utc>,

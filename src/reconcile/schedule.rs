@@ -5,26 +5,32 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chrono::{DateTime, Utc};
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use sqlx::error::DatabaseError;
 use sqlx::types::Json;
 
-use super::pair::Pair;
-use super::progress::{Progress, Timing};
+use super::pair::{InboxIdentity, Pair};
+use super::progress::{Progress, ServerIds, Timing};
 use super::scope::Scope;
 use crate::model::moment::Moment;
 use crate::store::{Store, StoreError, failed};
+
+/// A read-only transaction, a missing privilege, a missing function, and a missing table.
+const REFUSALS: [&str; 4] = ["25006", "42501", "42883", "42P01"];
 
 /// Identifies the schedules that can share their work: those with the same inbox, filters and intervals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ScheduleKey {
     digest: String,
+    /// The key of version 0.8.0, which is the same for all inboxes with one source.
+    former_digest: String,
     inbox_source: String,
 }
 
 impl ScheduleKey {
     /// Keep the digest stable, or an upgrade starts each schedule anew.
-    pub(crate) fn new(pair: &Pair, timing: Timing, inbox_source: String) -> Self {
+    pub(crate) fn new(pair: &Pair, timing: Timing, inbox: &InboxIdentity) -> Self {
         let Scope { source, aggregates, aggregate_types, event_types, since, .. } = &pair.scope;
         let since = since.map(|since| match since {
             Moment::At(time) => json!(time),
@@ -35,9 +41,13 @@ impl ScheduleKey {
         let taken_types = pair.declared.as_ref().and_then(|declared| Some(declared.event_types.as_ref()?.0.names()));
 
         let filters = (source, aggregates, aggregate_types, event_types, since, routes, taken_types);
-        let description = json!([inbox_source, filters, timing.older_than, timing.full_every, timing.short_every]);
-        let digest = BASE64_STANDARD.encode(Sha256::digest(description.to_string()));
-        Self { digest, inbox_source }
+        let description = json!([inbox.source, filters, timing.older_than, timing.full_every, timing.short_every]);
+        let digest_of = |value: &Value| BASE64_STANDARD.encode(Sha256::digest(value.to_string()));
+        Self {
+            digest: digest_of(&json!([description, inbox.place])),
+            former_digest: digest_of(&description),
+            inbox_source: inbox.source.clone(),
+        }
     }
 }
 
@@ -54,17 +64,14 @@ pub(crate) struct SharedSchedule {
 /// `None` only reads. Returns `None` if this process cannot share a schedule, as on a standby.
 pub(crate) async fn lease(
     store: &Store,
-    ScheduleKey { digest, inbox_source }: &ScheduleKey,
+    ScheduleKey { digest, inbox_source, .. }: &ScheduleKey,
     held_version: Option<i64>,
     duration: Option<Duration>,
 ) -> Result<Option<SharedSchedule>, StoreError> {
-    /// A read-only transaction, a missing privilege, and a missing function.
-    const REFUSALS: [&str; 3] = ["25006", "42501", "42883"];
-
     let seconds = duration.map(|duration| duration.as_secs_f64());
     let query = sqlx::query_file!("src/reconcile/sql/schedule_lease.sql", digest, inbox_source, held_version, seconds);
     let row = match query.fetch_optional(store.executor()).await {
-        Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| REFUSALS.contains(&&*code)) => None,
+        Err(error) if is_refusal(&error) => None,
         result => result.map_err(failed("lease the schedule"))?,
     };
 
@@ -72,6 +79,27 @@ pub(crate) async fn lease(
         lease_version: row.lease_version,
         progress: row.progress.and_then(|json| serde_json::from_str(&json).ok()),
     }))
+}
+
+/// The progress that version 0.8.0 has stored, if it was comparing this very inbox, as its server's id shows.
+pub(crate) async fn former_progress(
+    store: &Store,
+    key: &ScheduleKey,
+    servers: &ServerIds,
+) -> Result<Option<Progress>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/reconcile/sql/schedule_former.sql", key.former_digest, key.inbox_source);
+    let json = match query.fetch_optional(store.executor()).await {
+        Err(error) if is_refusal(&error) => None,
+        result => result.map_err(failed("read the progress of the schedule"))?.flatten(),
+    };
+
+    let progress = json.and_then(|json| serde_json::from_str::<Progress>(&json).ok());
+    Ok(progress.filter(|progress| progress.servers.consumer == servers.consumer))
+}
+
+fn is_refusal(error: &sqlx::Error) -> bool {
+    let code = error.as_database_error().and_then(DatabaseError::code);
+    code.is_some_and(|code| REFUSALS.contains(&&*code))
 }
 
 /// Returns false, and writes nothing, if another process has taken the lease.

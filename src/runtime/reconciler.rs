@@ -256,10 +256,18 @@ impl<'r> Replica<'r> {
         let timing = self.reconciler.timing();
         let producer = &stores.producer.clone().with_query_timeout();
 
-        let Sighting { now, servers, inbox_source } = stores.look().await?;
+        let pair = &self.reconciler.pair;
+        let declared_name = pair.declared.as_ref().map(|declared| declared.inbox.as_str());
+        let Sighting { now, servers, inbox } = stores.look(declared_name).await?;
         let looked_at = Instant::now();
-        self.key = inbox_source.map(|source| ScheduleKey::new(&self.reconciler.pair, timing, source));
-        if !self.take_lease(producer).await? {
+
+        self.use_key(inbox.as_ref().map(|inbox| ScheduleKey::new(pair, timing, inbox)));
+        let has_lease = self.take_lease(producer).await?;
+        if let (None, Some(key)) = (&self.progress, &self.key) {
+            let former = schedule::former_progress(producer, key, &servers).await;
+            self.progress = former.map_err(ReconcileError::Producer)?;
+        }
+        if !has_lease {
             return Ok(None);
         }
 
@@ -321,6 +329,14 @@ impl<'r> Replica<'r> {
         let full_due_at = (!self.is_full_due).then_some(progress.full_due_at);
         let due_at = short_due_at.into_iter().chain(full_due_at).min()?;
         Some((due_at - now).to_std().unwrap_or_default())
+    }
+
+    /// A lease belongs to one key, which changes if the consumer's URL leads to another inbox.
+    fn use_key(&mut self, key: Option<ScheduleKey>) {
+        if key != self.key {
+            self.step_down();
+            self.key = key;
+        }
     }
 
     /// Also reads the shared progress. Returns false if another replica has the lease.

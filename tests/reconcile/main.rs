@@ -10,3 +10,4 @@ mod reported;
 mod running;
 mod schedule;
 mod short;
+mod twins;

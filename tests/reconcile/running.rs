@@ -26,12 +26,17 @@ impl Schedule {
 
     /// The same, with an outbox in another database.
     pub(crate) async fn between(producer_url: &str, pair: &Pair, options: &str) -> Self {
+        Self::of_urls(producer_url, pair.database.url(), options).await
+    }
+
+    /// The same, for any two databases.
+    pub(crate) async fn of_urls(producer_url: &str, consumer_url: &str, options: &str) -> Self {
         let [reports, log] = [(); 2].map(|()| NamedTempFile::new().unwrap());
         let process = test_support::program::command()
             .args("reconcile --json --consumer-schema ledger --listen 127.0.0.1:0".split(' '))
             .args(options.split(' '))
             .env_clear()
-            .envs([("DATABASE_URL", producer_url), ("CONSUMER_DATABASE_URL", pair.database.url())])
+            .envs([("DATABASE_URL", producer_url), ("CONSUMER_DATABASE_URL", consumer_url)])
             .stdout(reports.reopen().unwrap())
             .stderr(log.reopen().unwrap())
             .spawn()
