@@ -20,6 +20,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use self::candidates::Candidates;
+#[cfg(feature = "cli")]
+use self::histories::HistoryScan;
 use self::holds::Holds;
 use self::scan::{Batch, Scan};
 use self::selection::SelectionScan;
@@ -33,8 +35,11 @@ use crate::telemetry::metrics;
 
 mod candidates;
 mod consumer;
+mod coverage;
 mod expectation;
 mod findings;
+#[cfg(feature = "cli")]
+mod histories;
 mod holds;
 mod observation;
 pub(crate) mod pair;
@@ -51,8 +56,11 @@ mod server;
 mod sides;
 mod tally;
 
+pub(crate) use coverage::Coverage;
 pub(crate) use expectation::{Description, Expectation, FileLink, Intent, UNRECORDED, reaches};
 pub(crate) use findings::Findings;
+#[cfg(feature = "cli")]
+pub(crate) use histories::Histories;
 pub(crate) use observation::{Observation, Standing};
 pub(crate) use producer::Written;
 pub(crate) use selection::Selection;
@@ -69,6 +77,9 @@ pub struct Reconciliation {
     scans: Vec<Scan>,
     /// Set if it compares only some messages, in place of those scans.
     selected: Option<SelectionScan>,
+    /// Set if it compares only some aggregates, in place of those scans.
+    #[cfg(feature = "cli")]
+    histories: Option<HistoryScan>,
     candidates: Candidates,
     /// Set if observations tell held messages from other absent ones.
     holds: Option<Holds>,
@@ -106,6 +117,8 @@ impl Reconciliation {
             sides,
             scans,
             selected: None,
+            #[cfg(feature = "cli")]
+            histories: None,
             candidates,
             holds: None,
             tally: Tally::default(),
@@ -123,6 +136,12 @@ impl Reconciliation {
     /// Compares only these messages. Their differences are then ordered only within a step.
     pub(crate) fn selecting(self, selection: Selection) -> Self {
         Self { scans: Vec::new(), selected: Some(SelectionScan::new(selection)), ..self }
+    }
+
+    /// Compares only these aggregates.
+    #[cfg(feature = "cli")]
+    pub(crate) fn of_histories(self, histories: Histories) -> Self {
+        Self { scans: Vec::new(), histories: Some(HistoryScan::new(histories)), ..self }
     }
 
     pub(crate) const fn expectation(&self) -> &Expectation {
@@ -215,6 +234,10 @@ impl Reconciliation {
     async fn next_batch(&mut self) -> Result<Option<Batch>, ReconcileError> {
         if let Some(scan) = self.selected.as_mut().filter(|scan| !scan.has_ended) {
             return scan.next(&self.sides).await.map(Some).map_err(ReconcileError::Producer);
+        }
+        #[cfg(feature = "cli")]
+        if let Some(scan) = self.histories.as_mut().filter(|scan| !scan.has_ended()) {
+            return scan.next(&self.sides.producer).await.map(Some).map_err(ReconcileError::Producer);
         }
 
         let Some(scan) = self.scans.last_mut() else { return Ok(None) };

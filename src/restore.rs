@@ -30,6 +30,7 @@ mod local;
 mod peers;
 mod repair;
 mod report;
+mod reported;
 mod request;
 mod shards;
 mod survey;

@@ -21,6 +21,7 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 
+use super::coverage::Coverage;
 use super::findings::{Differing, Findings, KINDS};
 use super::producer::SendPosition;
 use super::report::Kind;
@@ -67,6 +68,12 @@ pub(crate) struct Progress {
     pub(crate) last_full: Option<FullSummary>,
     /// When the last short comparison that was not cut off began.
     pub(crate) last_short_at: Option<DateTime<Utc>>,
+    /// The place of the inbox, by which the alert's repair finds its schedules. Version 0.8.0 stores none.
+    #[serde(default)]
+    pub(crate) inbox_place: Option<String>,
+    /// Version 0.8.0 stores none.
+    #[serde(default)]
+    pub(crate) coverage: Option<Coverage>,
 }
 
 /// What the metrics say of the last full comparison.
@@ -112,6 +119,8 @@ impl Progress {
             settled_at: None,
             last_full: None,
             last_short_at: None,
+            inbox_place: None,
+            coverage: None,
         }
     }
 
@@ -125,6 +134,12 @@ impl Progress {
     pub(super) fn possibly_missing(&self) -> Selection {
         let listed = self.findings.of(Kind::Missing).map(|missing| missing.listed.clone());
         Selection { listed: listed.unwrap_or_default(), sent_after: self.compared_until }
+    }
+
+    /// Whether a full comparison has judged all that a predecessor of these servers may have lost.
+    #[cfg(feature = "cli")]
+    pub(super) fn has_compared_all_on(&self, servers: &ServerIds) -> bool {
+        self.last_full.is_some() && self.servers == *servers && self.settled_at.is_none()
     }
 
     /// Returns whether either side has a new server, which may lack commits.

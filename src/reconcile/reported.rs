@@ -1,6 +1,7 @@
-//! Selects the messages for the repair that an alert asks for.
+//! What the schedules of an inbox report, for the repair that an alert asks for.
 
-use super::producer::{self, SendPosition, Written};
+use super::coverage::Coverage;
+use super::pair::{InboxIdentity, Sighting};
 use super::progress::Progress;
 use super::selection::Selection;
 use super::server;
@@ -10,40 +11,45 @@ use crate::store::{Store, StoreError, failed};
 /// How many received messages serve as evidence.
 const PRECEDENTS: i64 = 200;
 
-/// What the running schedules of this inbox count as missing, and all that they have not compared yet.
-///
-/// `None` unless one has finished a full comparison. Until then, a reported message could overtake an older lost one.
-pub(crate) async fn reported(outbox: &Store, inbox_source: &str) -> Result<Option<Selection>, StoreError> {
-    let query = sqlx::query_file_scalar!("src/reconcile/sql/schedule_running.sql", inbox_source);
+/// What the running schedules of one inbox and one outbox say together.
+#[derive(Debug, Default)]
+pub(crate) struct Reported {
+    /// What they count as missing, and all that they have not compared yet. `None` unless one has finished a full
+    /// comparison.
+    pub(crate) possibly_missing: Option<Selection>,
+    /// One for each schedule that has stored it.
+    pub(crate) coverages: Vec<Coverage>,
+    /// Either side has a server that no full comparison has seen, so other messages may be missing too.
+    pub(crate) has_unseen_server: bool,
+}
+
+pub(crate) async fn reported(outbox: &Store, sighting: &Sighting) -> Result<Reported, StoreError> {
+    let Sighting { servers, inbox: Some(InboxIdentity { source, place }), .. } = sighting else {
+        return Ok(Reported::default());
+    };
+    let query = sqlx::query_file_scalar!("src/reconcile/sql/schedule_running.sql", source);
     let rows = query.fetch_all(outbox.executor()).await.map_err(failed("read the progress of schedules"))?;
-    let schedules: Vec<Progress> = rows.iter().filter_map(|json| serde_json::from_str(json).ok()).collect();
+    let mut schedules: Vec<Progress> = rows.iter().filter_map(|json| serde_json::from_str(json).ok()).collect();
 
-    let selections = schedules.iter().filter(|progress| progress.last_full.is_some()).map(Progress::possibly_missing);
-    let union = selections.reduce(|mut union, other| {
-        union.listed.extend(other.listed);
-        union.sent_after = union.sent_after.min(other.sent_after);
-        union
-    });
-    Ok(union.map(without_overlap))
+    // A copy of the inbox has its source too. The server's id is its own however it is reached, until a restart.
+    schedules.retain(|it| it.servers.consumer == servers.consumer || it.inbox_place.as_ref() == Some(place));
+
+    let has_verdict = schedules.iter().any(|progress| progress.last_full.is_some());
+    Ok(Reported {
+        possibly_missing: schedules.iter().map(Progress::possibly_missing).reduce(union).filter(|_| has_verdict),
+        coverages: schedules.iter().filter_map(|progress| progress.coverage.clone()).collect(),
+        has_unseen_server: !schedules.iter().all(|progress| progress.has_compared_all_on(servers)),
+    })
 }
 
-/// Adds some earlier messages that the inbox has from this `source`. They show which messages it is meant to get.
-pub(crate) async fn with_precedents(
-    mut selection: Selection,
-    outbox: &Store,
-    inbox: &Store,
-    source: &str,
-) -> Result<Selection, StoreError> {
-    let first_id = selection.listed.iter().map(|SendPosition(_, id)| *id).min().unwrap_or(MessageId::MAX);
-    let query = sqlx::query_file_scalar!("src/reconcile/sql/received_before.sql", source, first_id, PRECEDENTS);
-    let ids = query.fetch_all(server::read_only(inbox)).await.map_err(failed("read records"))?;
-
-    selection.listed.extend(producer::listed(outbox, &ids).await?.iter().filter_map(Written::position));
-    Ok(without_overlap(selection))
+fn union(mut one: Selection, other: Selection) -> Selection {
+    one.listed.extend(other.listed);
+    one.sent_after = one.sent_after.min(other.sent_after);
+    one
 }
 
-/// No message may be read twice, and each aggregate's must be read in order.
-fn without_overlap(Selection { mut listed, sent_after }: Selection) -> Selection {
-    listed.retain(|position| *position <= sent_after);
-    Selection { listed, sent_after }
+/// Some messages that the inbox has from this `source`, from just below this id.
+pub(crate) async fn precedents(inbox: &Store, source: &str, below: MessageId) -> Result<Vec<MessageId>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/reconcile/sql/received_before.sql", source, below, PRECEDENTS);
+    query.fetch_all(server::read_only(inbox)).await.map_err(failed("read records"))
 }

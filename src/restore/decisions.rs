@@ -256,12 +256,14 @@ pub(super) fn owed(link: &Link, comparison: &Comparison) -> Option<String> {
 
 /// What a repair of the reported messages has not read.
 pub(super) fn only_reported(link: &Link) -> Option<String> {
-    let since = in_seconds(link.selection.as_ref()?.sent_after.0);
-    Some(format!(
-        "{}: of the messages that were sent before {since}, only the reported ones were compared. To compare all, \
-         leave out --reported",
-        link.subject
-    ))
+    let compared = if link.histories.is_some() {
+        "only the aggregates that lack a reported or a recent message were compared"
+    } else if link.scheduled.as_ref()?.is_limited() {
+        "only the types and the period of the schedule were compared"
+    } else {
+        return None;
+    };
+    Some(format!("{}: {compared}. To compare all, leave out --reported", link.subject))
 }
 
 /// A repair does not wait for the producer.

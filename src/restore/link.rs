@@ -13,7 +13,8 @@ use super::syntax::Syntax;
 use crate::message::MessageId;
 use crate::model::locator::Locator;
 use crate::reconcile::{
-    Description, Difference, FileLink, Kind, Observation, ReconcileError, Reconciliation, Scope, Selection, Totals,
+    Coverage, Description, Difference, FileLink, Histories, Kind, Observation, ReconcileError, Reconciliation, Scope,
+    Totals, Written,
 };
 use crate::store::{Store, failed};
 
@@ -39,8 +40,29 @@ pub(super) struct Link {
     pub(super) file: Option<FileLink>,
     /// Unlike a restore, a repair leaves held messages that are only owed, and those that are being sent.
     pub(super) is_repair: bool,
-    /// Set if only these messages are compared.
-    pub(super) selection: Option<Selection>,
+    /// Set for the repair that an alert asks for.
+    pub(super) scheduled: Option<ScheduledScope>,
+    /// Set if only these aggregates are compared.
+    pub(super) histories: Option<Histories>,
+}
+
+/// What the schedules of a link expect the inbox to have.
+#[derive(Debug)]
+pub(super) struct ScheduledScope {
+    /// A message counts if one of them includes it, or if there are none.
+    pub(super) coverages: Vec<Coverage>,
+    /// The schedules may not know yet of all that is missing.
+    pub(super) has_unseen_server: bool,
+}
+
+impl ScheduledScope {
+    fn includes(&self, message: &Written) -> bool {
+        self.coverages.is_empty() || self.coverages.iter().any(|coverage| coverage.includes(message))
+    }
+
+    pub(super) fn is_limited(&self) -> bool {
+        !self.coverages.is_empty() && !self.coverages.contains(&Coverage::default())
+    }
 }
 
 /// What a reconciliation of a link found.
@@ -71,8 +93,8 @@ impl Link {
         let started = Reconciliation::start_described(&self.producer, &self.consumer, scope, description).await;
 
         let mut reconciliation = started.map_err(|error| self.failed(&error))?;
-        if let Some(selection) = &self.selection {
-            reconciliation = reconciliation.selecting(selection.clone());
+        if let Some(histories) = &self.histories {
+            reconciliation = reconciliation.of_histories(histories.clone());
         }
         Ok(if self.is_repair { reconciliation.observing_holds() } else { reconciliation })
     }
@@ -91,16 +113,23 @@ impl Link {
         Ok(self.differences(reconciliation, stop, observe).await?.is_some())
     }
 
-    async fn differences(
+    /// Takes a step. Returns `None` at the end.
+    pub(super) async fn differences(
         &self,
         reconciliation: &mut Reconciliation,
         stop: &CancellationToken,
-        observe: impl FnMut(Observation<'_>),
+        mut observe: impl FnMut(Observation<'_>),
     ) -> Result<Option<Vec<Difference>>, RestoreError> {
         if stop.is_cancelled() {
             return Err(RestoreError::Interrupted);
         }
-        reconciliation.observed_step(observe).await.map_err(|error| self.failed(&error))
+
+        let observe_in_scope = |observation: Observation<'_>| {
+            if self.scheduled.as_ref().is_none_or(|scope| scope.includes(observation.message)) {
+                observe(observation);
+            }
+        };
+        reconciliation.observed_step(observe_in_scope).await.map_err(|error| self.failed(&error))
     }
 
     async fn with_types(&self, ids: Vec<MessageId>) -> Result<Vec<(MessageId, Option<String>)>, RestoreError> {
@@ -133,7 +162,7 @@ impl Link {
     }
 
     /// The remedies of a reconciliation name the options of its own command.
-    fn failed(&self, error: &ReconcileError) -> RestoreError {
+    pub(super) fn failed(&self, error: &ReconcileError) -> RestoreError {
         if self.syntax == Syntax::Options {
             return at(&self.subject)(error);
         }

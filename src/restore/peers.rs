@@ -100,7 +100,8 @@ fn inbound(peer: &Peer, (store, source): (&Store, &str), locals: &[Local], index
         filter: peer.filter.clone(),
         file: peer.file.clone(),
         is_repair: false,
-        selection: None,
+        scheduled: None,
+        histories: None,
     }
 }
 
@@ -176,7 +177,8 @@ pub(super) async fn consumers(request: &Request, locals: &[Local]) -> Result<Vec
             filter: peer.filter.clone(),
             file: peer.file.clone(),
             is_repair: false,
-            selection: None,
+            scheduled: None,
+            histories: None,
         });
     }
     Ok(links)

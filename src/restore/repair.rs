@@ -9,8 +9,8 @@
 //!
 //! It judges only the messages that were done when it began, so live traffic does not affect its result.
 //!
-//! It can compare only what a schedule has reported. But a message that is stored in the wrong inbox cannot be taken
-//! back, so if those few leave any doubt, it compares all.
+//! It can compare only the aggregates that a schedule has [reported](super::reported). But a message that is stored in
+//! the wrong inbox cannot be taken back, so if those few leave any doubt, it compares all.
 
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
@@ -23,8 +23,7 @@ use super::local::Local;
 use super::report::{BackfillReport, Decision, Topic};
 use super::request::{Mandate, Request};
 use super::syntax::Syntax;
-use super::{Restore, decisions, peers};
-use crate::reconcile::reported::{reported, with_precedents};
+use super::{Restore, decisions, peers, reported};
 use crate::reconcile::{Difference, Kind, Observation, Reason, Standing};
 use crate::resend::Wait;
 use crate::resend::records::Resend;
@@ -37,7 +36,7 @@ const MAX_LISTED: usize = 100;
 pub(crate) struct Repair(Restore);
 
 /// A plan, or a result. Its texts contain names from the databases: escape them.
-#[derive(Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct RepairReport {
     /// One for each producer.
     pub(crate) backfills: Vec<RepairedRoute>,
@@ -45,7 +44,7 @@ pub(crate) struct RepairReport {
     pub(crate) notes: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub(crate) struct RepairedRoute {
     #[serde(flatten)]
     pub(crate) backfill: BackfillReport,
@@ -69,53 +68,110 @@ impl RepairReport {
     pub(crate) fn has_work(&self) -> bool {
         self.to_store() > 0 || self.backfills.iter().any(|it| it.backfill.resumes.is_some())
     }
+
+    /// Adds what an earlier pass of the same repair has found and stored.
+    pub(crate) fn including(mut self, earlier: &Self) -> Self {
+        for (route, earlier) in self.backfills.iter_mut().zip(&earlier.backfills) {
+            route.backfill.missing += earlier.backfill.resent;
+            route.backfill.resent += earlier.backfill.resent;
+            route.backfill.resumes = route.backfill.resumes.or(earlier.backfill.resumes);
+        }
+        self
+    }
 }
 
 impl Repair {
     /// Finds what the inbox in `schema` lacks of the request's producers. Changes nothing. With `only_reported`,
-    /// it avoids reading the retained messages.
+    /// it avoids reading the retained messages. `declared_inbox` is its name in the file.
     pub(crate) async fn plan(
         request: Request,
         schema: &str,
+        declared_inbox: Option<&str>,
         only_reported: bool,
     ) -> Result<(Self, RepairReport), RestoreError> {
         let stop = &CancellationToken::new();
-        let mut locals = vec![Local::open_inbox(&request, schema).await?];
+        let locals = vec![Local::open_inbox(&request, schema).await?];
 
         let mut backfills = Vec::new();
-        let mut needs_senders = false;
         for link in peers::producers(&request, &locals).await? {
             let link = Link { syntax: Syntax::Options, is_repair: true, ..link };
-            let backfill = if only_reported {
-                Box::pin(plan_reported(link, &locals[0], stop)).await?
+            backfills.push(if only_reported {
+                Box::pin(plan_reported(link, &locals[0], declared_inbox, stop)).await?
             } else {
                 plan_backfill(link, &locals[0], stop).await?
-            };
-            ensure_no_wait(&backfill)?;
-            needs_senders |= backfill.link.selection.is_none() || has_moved_here(&backfill, stop).await?;
-            backfills.push(backfill);
+            });
         }
-        if needs_senders {
+
+        let mut repair = Self(Restore { request, locals, unreachable: Vec::new(), backfills, consumers: Vec::new() });
+        let has_moves = repair.has_moves(stop).await?;
+        if has_moves && repair.0.backfills.len() > 1 {
+            // The former shard's schedule may not report the aggregate, although its messages must arrive first.
+            Box::pin(repair.replan("an aggregate may have moved between shards", stop)).await?;
+        }
+
+        let report = Box::pin(repair.complete_plan(has_moves, stop)).await?;
+        Ok((repair, report))
+    }
+
+    /// Whether it has planned only the reported aggregates, although a new server may have lost others too.
+    pub(crate) fn needs_second_pass(&self) -> bool {
+        self.0.backfills.iter().any(|Backfill { link, .. }| {
+            link.histories.is_some() && link.scheduled.as_ref().is_some_and(|scope| scope.has_unseen_server)
+        })
+    }
+
+    /// Finds what the inbox lacks now, of all aggregates. Changes nothing.
+    pub(crate) async fn plan_second_pass(&mut self) -> Result<RepairReport, RestoreError> {
+        let stop = &CancellationToken::new();
+        Box::pin(self.replan("a database has a new server that no full comparison has seen", stop)).await?;
+        Box::pin(self.complete_plan(false, stop)).await
+    }
+
+    /// Plans each backfill anew, for all aggregates.
+    async fn replan(&mut self, reason: &str, stop: &CancellationToken) -> Result<(), RestoreError> {
+        for Backfill { link, .. } in std::mem::take(&mut self.0.backfills) {
+            self.0.backfills.push(plan_all(link, &self.0.locals[0], reason, stop).await?);
+        }
+        Ok(())
+    }
+
+    /// Whether a plan for only some aggregates is affected by a move between shards.
+    async fn has_moves(&self, stop: &CancellationToken) -> Result<bool, RestoreError> {
+        if self.0.backfills.iter().all(|backfill| backfill.link.histories.is_none()) {
+            return Ok(false);
+        }
+        for backfill in &self.0.backfills {
+            if has_moved_here(backfill, stop).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Checks the planned backfills against each other, and describes them.
+    async fn complete_plan(&mut self, has_moves: bool, stop: &CancellationToken) -> Result<RepairReport, RestoreError> {
+        let Restore { locals, backfills, .. } = &mut self.0;
+        backfills.iter().try_for_each(ensure_no_wait)?;
+        if has_moves || backfills.iter().any(|backfill| backfill.link.histories.is_none()) {
             locals[0].read_senders().await?;
         }
 
         // What is only owed arrives by itself.
         if backfills.iter().all(|backfill| backfill.comparison.survey.counts().missing == 0) {
-            for backfill in &mut backfills {
+            for backfill in backfills {
                 backfill.report.missing = 0;
             }
         }
-        let mut restore = Restore { request, locals, unreachable: Vec::new(), backfills, consumers: Vec::new() };
-        restore.order_shards(stop).await?;
-        let mut repair = Self(restore);
-        let mut report = repair.report(|_| Vec::new());
+        self.0.order_shards(stop).await?;
+
+        let mut report = self.report(|_| Vec::new());
         if !report.has_work() {
-            report = repair.report(judge_result);
+            report = self.report(judge_result);
         }
-        for (route, backfill) in report.backfills.iter_mut().zip(&repair.0.backfills) {
+        for (route, backfill) in report.backfills.iter_mut().zip(&self.0.backfills) {
             route.differences = first_missing(backfill, stop).await?;
         }
-        Ok((repair, report))
+        Ok(report)
     }
 
     /// Stores the messages, and compares again. The arguments are those of [`Restore::execute`].
@@ -175,29 +231,33 @@ async fn plan_backfill(link: Link, inbox: &Local, stop: &CancellationToken) -> R
     Ok(Box::pin(Backfill::plan(link, inbox, None, stop)).await?.trusting_its_event_types())
 }
 
-/// Compares what the producer's schedules have reported, and all messages if that does not suffice.
-async fn plan_reported(mut link: Link, inbox: &Local, stop: &CancellationToken) -> Result<Backfill, RestoreError> {
-    let found = reported(&link.producer, &inbox.report.source).await.map_err(at(&link.subject))?;
+/// Compares the aggregates that the producer's schedules have reported, and all if that does not suffice.
+async fn plan_reported(
+    mut link: Link,
+    inbox: &Local,
+    declared_inbox: Option<&str>,
+    stop: &CancellationToken,
+) -> Result<Backfill, RestoreError> {
+    reported::narrow(&mut link, declared_inbox, stop).await?;
+    if link.histories.is_none() {
+        return plan_all(link, inbox, "no running schedule has finished a full comparison", stop).await;
+    }
 
-    let reason = if let Some(selection) = found {
-        let selection = with_precedents(selection, &link.producer, &link.consumer, &link.source).await;
-        link.selection = Some(selection.map_err(at(&link.subject))?);
-        let backfill = plan_backfill(link, inbox, stop).await?;
-        let Comparison { survey, totals, .. } = &backfill.comparison;
+    let backfill = plan_backfill(link, inbox, stop).await?;
+    let Comparison { survey, totals, .. } = &backfill.comparison;
 
-        // An owed message must not pass an earlier one of its aggregate, which the selection may lack.
-        let is_behind = totals.not_compared.contains_key(&Reason::Owed);
-        if !is_behind && survey.has_precedents() && backfill.questions().is_empty() {
-            return Ok(backfill);
-        }
-        link = Link { selection: None, ..backfill.link };
-        "the reported messages alone do not show what the inbox should get"
-    } else {
-        "no running schedule has finished a full comparison"
-    };
+    // Catching up also sends what other aggregates are owed, which must not pass a message that they have lost.
+    let is_behind = totals.not_compared.contains_key(&Reason::Owed);
+    if !is_behind && survey.has_precedents() && backfill.questions().is_empty() {
+        return Ok(backfill);
+    }
+    plan_all(backfill.link, inbox, "the reported aggregates alone do not show what the inbox should get", stop).await
+}
 
+/// Compares all aggregates, and logs why.
+async fn plan_all(link: Link, inbox: &Local, reason: &str, stop: &CancellationToken) -> Result<Backfill, RestoreError> {
     info!(route = link.subject, reason, "the repair compares all messages");
-    plan_backfill(link, inbox, stop).await
+    plan_backfill(Link { histories: None, ..link }, inbox, stop).await
 }
 
 /// Whether a missing message's aggregate came from another shard, which may have to go first.

@@ -22,7 +22,7 @@ use crate::display::sentence::{safe, with_causes};
 use crate::reconcile::pair::{Pair, Sighting, Stores, Verdict};
 use crate::reconcile::progress::{FullComparison, FullSummary, Progress, Timing};
 use crate::reconcile::schedule::{self, ScheduleKey};
-use crate::reconcile::{Findings, Reason, ReconcileError};
+use crate::reconcile::{Coverage, Findings, Reason, ReconcileError};
 use crate::store::Store;
 use crate::telemetry::{metrics, scope};
 
@@ -272,6 +272,8 @@ impl<'r> Replica<'r> {
         }
 
         let mut progress = self.progress.clone().unwrap_or_else(|| Progress::new(servers.clone(), now, timing));
+        progress.inbox_place = inbox.map(|inbox| inbox.place);
+        progress.coverage = Some(Coverage::of(&pair.scope));
         if progress.note_servers(servers, now, timing) {
             let within = humantime::format_duration(timing.older_than);
             info!(target: WATCH_LOG, %within, "a database has a new server; reconciling again");

@@ -12,17 +12,116 @@ async fn has(pair: &Pair, id: i64) -> bool {
     query.bind(id).fetch_one(pair.consumer.pool()).await.unwrap()
 }
 
+/// The ids of one aggregate, in the order in which the inbox has stored them.
+async fn stored(pair: &Pair, aggregate: &str) -> Vec<i64> {
+    let query = sqlx::query_scalar("SELECT outbox_id FROM outbox_received WHERE aggregate_id = $1 ORDER BY message_id");
+    query.bind(aggregate).fetch_all(pair.consumer.pool()).await.unwrap()
+}
+
+/// The inbox has these messages, which went to `ledger.fifo` an hour ago.
+async fn deliver(pair: &Pair, aggregate: &str, ids: &[i64]) {
+    pair.send(aggregate, ids.iter().copied()).await;
+    sql(&pair.producer, "UPDATE outbox SET queue = 'ledger.fifo' WHERE queue IS NULL").await;
+    pair.receive("shop", aggregate, ids.iter().copied()).await;
+}
+
+/// The schedule counts message 5 of `b`. It does not know that the inbox also lacks 4 of `b`, and 3 of `c`.
+async fn with_unreported_losses(schedule_options: &str) -> Pair {
+    let pair = Pair::in_agreement(1).await;
+    deliver(&pair, "b", &[2, 4, 5]).await;
+    deliver(&pair, "c", &[3]).await;
+    pair.lose(5).await;
+    Schedule::with_verdict(&pair, &format!("{OFTEN}{schedule_options}"), 1).await.stop();
+
+    pair.lose(3).await;
+    pair.lose(4).await;
+    pair
+}
+
+/// The table gets a new file, as in a restored dump.
+async fn replace_server(pair: &Pair, schema: &str) {
+    sql(&pair.producer, &format!("TRUNCATE {schema}.outbox_watermark")).await;
+}
+
 #[tokio::test]
-async fn it_stores_the_reported_and_the_later_messages_without_reading_the_history() {
-    let pair = Pair::in_agreement(1_500).await;
+async fn it_stores_the_reported_and_the_later_messages_without_reading_other_aggregates() {
+    let pair = Pair::in_agreement(1_499).await;
+    deliver(&pair, "b", &[1_500]).await;
     pair.lose(1_500).await;
     Schedule::with_verdict(&pair, OFTEN, 1).await.stop();
-    pair.send_now("b", 2_000).await;
-    // Only a comparison of the history would find this.
+    pair.send_now("c", 2_000).await;
+    // Only a comparison of its aggregate would find this.
     pair.lose(2).await;
 
     assert_exit(&pair.reconcile(REPAIR), 0, "2 messages backfilled, and 202 compared again");
     assert_eq!([has(&pair, 2).await, has(&pair, 1_500).await, has(&pair, 2_000).await], [false, true, true]);
+}
+
+#[tokio::test]
+async fn it_stores_an_unreported_message_ahead_of_the_reported_one_of_its_aggregate() {
+    let pair = with_unreported_losses("").await;
+
+    assert_exit(&pair.reconcile(REPAIR), 0, "only the aggregates that lack a reported");
+    assert_eq!(stored(&pair, "b").await, [2, 4, 5]);
+}
+
+#[tokio::test]
+async fn it_reads_a_history_of_several_pages() {
+    let pair = Pair::in_agreement(1).await;
+    pair.send("b", 2..=4_010).await;
+    pair.send("c", [4_011]).await;
+    sql(&pair.producer, "UPDATE outbox SET queue = 'ledger.fifo'").await;
+    Schedule::with_verdict(&pair, OFTEN, 4_010).await.stop();
+
+    let plan = pair.reconcile("--repair --reported --dry-run --json").stdout;
+    assert!(plan.contains(r#""missing":4010"#) && plan.contains("only the aggregates"), "{plan}");
+}
+
+#[tokio::test]
+async fn after_a_new_server_on_either_side_it_repairs_the_reported_aggregates_and_then_all_others() {
+    for schema in ["public", "ledger"] {
+        let pair = with_unreported_losses("").await;
+        replace_server(&pair, schema).await;
+
+        assert_exit(&pair.reconcile(REPAIR), 0, "3 messages backfilled");
+
+        let arrivals = sqlx::query_scalar::<_, i64>("SELECT outbox_id FROM outbox_received ORDER BY message_id");
+        assert_eq!(arrivals.fetch_all(pair.consumer.pool()).await.unwrap(), [1, 2, 4, 5, 3]);
+    }
+}
+
+#[tokio::test]
+async fn after_a_new_server_a_dry_run_counts_all_aggregates() {
+    let pair = with_unreported_losses("").await;
+    replace_server(&pair, "ledger").await;
+
+    assert_exit(&pair.reconcile("--repair --reported --dry-run --json"), 1, r#""missing":3"#);
+    assert_eq!(stored(&pair, "b").await, [2]);
+}
+
+#[tokio::test]
+async fn it_keeps_to_the_types_of_the_schedule() {
+    let pair = Pair::in_agreement(1).await;
+    deliver(&pair, "b", &[2, 3, 4]).await;
+    sql(&pair.producer, "UPDATE outbox SET event_type = 'Viewed' WHERE id = 3").await;
+    pair.lose(3).await;
+    pair.lose(4).await;
+    Schedule::with_verdict(&pair, &format!("{OFTEN} --event-type Paid"), 1).await.stop();
+    replace_server(&pair, "ledger").await;
+
+    assert_exit(&pair.reconcile(REPAIR), 0, "only the types and the period of the schedule were compared");
+    assert_eq!(stored(&pair, "b").await, [2, 4]);
+}
+
+#[tokio::test]
+async fn only_a_fixed_start_of_the_schedule_limits_a_history() {
+    for (since, expected) in [("2021-01-01T00:00:00Z", &[2, 5][..]), ("1d", &[2, 4, 5])] {
+        let pair = with_unreported_losses(&format!(" --since {since}")).await;
+        sql(&pair.producer, "UPDATE outbox SET created_at = '2020-01-01' WHERE id IN (2, 4)").await;
+
+        assert_exit(&pair.reconcile(REPAIR), 0, "no difference");
+        assert_eq!(stored(&pair, "b").await, expected, "since {since}");
+    }
 }
 
 #[tokio::test]
@@ -35,7 +134,7 @@ async fn it_covers_more_messages_than_a_schedule_remembers() {
     sql(&pair.producer, spread).await;
     Schedule::with_verdict(&pair, OFTEN, 4_100).await.stop();
 
-    assert_exit(&pair.reconcile(REPAIR), 0, "only the reported ones were compared");
+    assert_exit(&pair.reconcile(REPAIR), 0, "only the aggregates that lack a reported");
 
     let restarted = Schedule::with_verdict(&pair, OFTEN, 0).await;
     assert_eq!(restarted.full_comparisons(), 0);
@@ -88,7 +187,7 @@ async fn the_traffic_of_other_consumers_does_not_make_it_read_the_history() {
     pair.send_now("a", 2_001).await;
     Schedule::with_verdict(&pair, &format!("{OFTEN} --aggregate-type order"), 1).await.stop();
 
-    assert_exit(&pair.reconcile(REPAIR), 0, "only the reported ones were compared");
+    assert_exit(&pair.reconcile(REPAIR), 0, "only the aggregates that lack a reported");
     assert!(has(&pair, 2_001).await);
 }
 

@@ -5,9 +5,10 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use test_support::program::Outbox;
 use test_support::{Database, Postgres};
 
-use crate::fixture::{Pair, sql};
+use crate::fixture::{Pair, assert_exit, sql};
 use crate::running::{OFTEN, Schedule};
 
 /// The inbox of a pair, in a database of its own.
@@ -84,4 +85,17 @@ async fn an_upgrade_does_not_give_an_inbox_the_progress_of_its_twin() {
         missing == Some(1)
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_repair_does_not_trust_the_schedule_of_a_twin() {
+    let (pair, twin) = with_a_twin_that_lacks_one().await;
+    Schedule::with_verdict(&pair, OFTEN, 0).await.stop();
+
+    let program = Outbox::on(&pair.database).env("CONSUMER_DATABASE_URL", twin.url());
+    let ran =
+        program.run(&["reconcile", "--consumer-schema=ledger", "--repair", "--reported", "--reason=lost", "--yes"]);
+
+    assert_exit(&ran, 0, "no running schedule has finished a full comparison");
+    assert_exit(&ran, 0, "1 message backfilled");
 }

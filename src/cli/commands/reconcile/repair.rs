@@ -44,8 +44,8 @@ pub(super) struct RepairArgs {
     /// may be in flight, whatever --older-than says
     #[arg(long, help_heading = REPAIR, conflicts_with_all = ["every", "aggregate", "consumer"])]
     pub(super) repair: bool,
-    /// Compare only the messages that a running schedule reports as missing, and those sent since. Without such
-    /// a schedule, compare all
+    /// Compare only the aggregates that lack a message which a running schedule reports, or which was sent since.
+    /// Without such a schedule, or after a new server, compare all
     #[arg(long, help_heading = REPAIR, requires = "repair")]
     pub(super) reported: bool,
     /// Reason for the audit log
@@ -125,14 +125,12 @@ async fn repair_inbox(
     }
 
     let (request, schema) = Box::pin(request(jobs, args)).await.map_err(|error| error.context(NoVerdict))?;
-    let (mut repair, plan) = Box::pin(Repair::plan(request, &schema, args.reported)).await.map_err(failure)?;
+    let planned = Box::pin(Repair::plan(request, &schema, name.as_deref(), args.reported)).await;
+    let (mut repair, plan) = planned.map_err(failure)?;
 
-    let result = match args.reason.as_deref().filter(|_| !args.dry_run && plan.has_work()) {
-        Some(reason) => Some(Box::pin(run(&mut repair, &plan, reason, args, stop, output)).await),
-        None => None,
-    };
+    let passes = Box::pin(run_passes(&mut repair, plan, args, stop, output)).await;
     repair.close().await;
-    let result = result.transpose()?;
+    let (plan, result) = passes?;
 
     let report = result.as_ref().unwrap_or(&plan);
     // Only the file can vouch that two sides without a common message belong together.
@@ -200,14 +198,41 @@ async fn request(jobs: &[Job], args: &RepairArgs) -> anyhow::Result<(Request, St
     Ok((request, inbox_schema))
 }
 
-async fn run(
+/// Returns the last plan, and the result if anything was stored. After a new server, the reported aggregates come
+/// first, since comparing all others can take long, and meanwhile newer messages overtake the lost ones.
+async fn run_passes(
     repair: &mut Repair,
-    plan: &RepairReport,
-    reason: &str,
+    plan: RepairReport,
     args: &RepairArgs,
     stop: &mut Option<CancellationToken>,
     output: Output,
-) -> anyhow::Result<RepairReport> {
+) -> anyhow::Result<(RepairReport, Option<RepairReport>)> {
+    let first_result = Box::pin(run(repair, &plan, args, stop, output)).await?;
+    if !repair.needs_second_pass() {
+        return Ok((plan, first_result));
+    }
+
+    // The first pass has begun to catch signals.
+    let signal = stop.clone().unwrap_or_default();
+    let planned = signal.run_until_cancelled(Box::pin(repair.plan_second_pass())).await;
+    let plan = planned.unwrap_or(Err(RestoreError::Interrupted)).map_err(failure)?;
+
+    let second_result = Box::pin(run(repair, &plan, args, stop, output)).await?;
+    let Some(first_result) = first_result else { return Ok((plan, second_result)) };
+    let result = second_result.unwrap_or_else(|| plan.clone()).including(&first_result);
+    Ok((plan, Some(result)))
+}
+
+/// Returns `None` in a dry run, or if there is nothing to store.
+async fn run(
+    repair: &mut Repair,
+    plan: &RepairReport,
+    args: &RepairArgs,
+    stop: &mut Option<CancellationToken>,
+    output: Output,
+) -> anyhow::Result<Option<RepairReport>> {
+    let Some(reason) = args.reason.as_deref().filter(|_| !args.dry_run && plan.has_work()) else { return Ok(None) };
+
     if !output.is_json() {
         writeln!(io::stderr(), "{}\n", completed(plan_text(plan))).ok();
     }
@@ -227,7 +252,7 @@ async fn run(
     let bar = progress::bar(count, "stored");
     let result = repair.execute(mandate, stop, observer(&bar), |paid| bar.inc(paid)).await;
     bar.finish_and_clear();
-    result.map_err(failure)
+    result.map(Some).map_err(failure)
 }
 
 fn plan_text(plan: &RepairReport) -> String {

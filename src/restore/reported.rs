@@ -1,0 +1,103 @@
+//! Narrows the repair that an alert asks for to the aggregates that need it.
+//!
+//! A schedule chooses only the aggregates. It can count a message and not yet an earlier one of the same aggregate,
+//! as after a restore, and storing only the later one would break the order (P10). So each aggregate's whole
+//! history is compared.
+
+use std::collections::BTreeSet;
+
+use tokio_util::sync::CancellationToken;
+
+use super::error::{RestoreError, at};
+use super::link::{Link, ScheduledScope};
+use super::request::Filter;
+use crate::message::MessageId;
+use crate::reconcile::pair::Stores;
+use crate::reconcile::reported::{Reported, precedents, reported};
+use crate::reconcile::{Coverage, Histories, Kind, Observation, Reconciliation, Selection, Standing};
+
+/// What differs among some messages.
+#[derive(Default)]
+struct Differing {
+    aggregates: BTreeSet<String>,
+    first_absent_id: Option<MessageId>,
+}
+
+/// Limits a link to its schedules' types. If one has finished a full comparison, it also chooses the aggregates.
+pub(super) async fn narrow(
+    link: &mut Link,
+    declared_inbox: Option<&str>,
+    stop: &CancellationToken,
+) -> Result<(), RestoreError> {
+    let stores = Stores { producer: link.producer.clone(), consumer: link.consumer.clone() };
+    let sighting = stores.look(declared_inbox).await.map_err(|error| link.failed(&error))?;
+    let Reported { possibly_missing, mut coverages, has_unseen_server } =
+        reported(&link.producer, &sighting).await.map_err(at(&link.subject))?;
+
+    for coverage in &mut coverages {
+        prefer_options(coverage, &link.filter);
+    }
+    link.scheduled = Some(ScheduledScope { coverages, has_unseen_server });
+
+    if let Some(selection) = possibly_missing {
+        link.histories = Some(Box::pin(choose_histories(link, selection, stop)).await?);
+    }
+    Ok(())
+}
+
+/// Each filter that the operator gives replaces the schedule's.
+fn prefer_options(coverage: &mut Coverage, options: &Filter) {
+    if !options.aggregate_types.is_empty() {
+        coverage.aggregate_types.clear();
+    }
+    if !options.event_types.is_empty() {
+        coverage.event_types.clear();
+    }
+    if options.since.is_some() {
+        coverage.since = None;
+    }
+}
+
+async fn choose_histories(
+    link: &Link,
+    possibly_missing: Selection,
+    stop: &CancellationToken,
+) -> Result<Histories, RestoreError> {
+    let reported = differing(link, link.start().await?.selecting(possibly_missing), stop).await?;
+    let mut histories = Histories { aggregates: reported.aggregates, precedents: BTreeSet::new() };
+    let in_histories = differing(link, link.start().await?.of_histories(histories.clone()), stop).await?;
+
+    // A precedent must be older than all that is missing. But the oldest absent message may be another consumer's.
+    let first_ids = [reported.first_absent_id, in_histories.first_absent_id].map(|id| id.unwrap_or(MessageId::MAX));
+    for first_id in BTreeSet::from(first_ids) {
+        let received = precedents(&link.consumer, &link.source, first_id).await;
+        histories.precedents.extend(received.map_err(at(&link.subject))?);
+    }
+    Ok(histories)
+}
+
+async fn differing(
+    link: &Link,
+    mut reconciliation: Reconciliation,
+    stop: &CancellationToken,
+) -> Result<Differing, RestoreError> {
+    let expectation = reconciliation.expectation().clone();
+    let mut found = Differing::default();
+
+    loop {
+        let note_absent = |Observation { message, standing }: Observation<'_>| {
+            let is_absent = matches!(standing, Standing::Absent { .. } | Standing::Held | Standing::LostBehindHeld);
+            if is_absent && !expectation.intent(message).is_excluded() {
+                found.aggregates.insert(message.aggregate_id.clone());
+                found.first_absent_id = Some(found.first_absent_id.map_or(message.id, |id| id.min(message.id)));
+            }
+        };
+        let Some(differences) = link.differences(&mut reconciliation, stop, note_absent).await? else {
+            return Ok(found);
+        };
+
+        // There is nothing to store for these, but the report must name what waits for an operator.
+        let received = differences.into_iter().filter(|difference| difference.kind != Kind::Missing);
+        found.aggregates.extend(received.map(|difference| difference.aggregate_id));
+    }
+}
