@@ -1197,7 +1197,8 @@ groups:
             {{ if eq $labels.kind "missing" }}They are lost, or the consumer is far behind, in which case this
             resolves when they arrive. Either way, list them and store them in its inbox with `outbox reconcile
             {{ if match "^[^.]+[.][^.]+$" $labels.consumer }}--service {{ $labels.consumer }} {{ end -}}
-            --repair --reported --reason TEXT`.
+            --repair --reported --reason TEXT`. If the inbox discarded them before it took their event type, and does
+            not need them, run `outbox acknowledge --event-type NAME --reason TEXT` on the inbox instead.
             {{- else }}Run `outbox reconcile` for their ids and the next steps.{{ end }}
           runbook_url: docs/operations/runbook.md#outboxreconciledifference
           console_url: *overview

@@ -577,6 +577,8 @@ tests:
                 They are lost, or the consumer is far behind, in which case this resolves when they arrive.
                 Either way, list them and store them in its inbox with
                 `outbox reconcile --repair --reported --reason TEXT`.
+                If the inbox discarded them before it took their event type, and does not need them, run
+                `outbox acknowledge --event-type NAME --reason TEXT` on the inbox instead.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
               console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: ticket, job: outbox-reconcile, namespace: prod, outbox: shard-1, consumer: billing, kind: late}

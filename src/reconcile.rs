@@ -36,6 +36,7 @@ use crate::telemetry::metrics;
 mod candidates;
 mod consumer;
 mod coverage;
+mod discarded;
 mod expectation;
 mod findings;
 #[cfg(feature = "cli")]
@@ -57,6 +58,7 @@ mod sides;
 mod tally;
 
 pub(crate) use coverage::Coverage;
+pub(crate) use discarded::PastDiscards;
 pub(crate) use expectation::{Description, Expectation, FileLink, Intent, UNRECORDED, reaches};
 pub(crate) use findings::Findings;
 #[cfg(feature = "cli")]
@@ -131,6 +133,16 @@ impl Reconciliation {
     /// Makes observations say which absent messages must wait for a hold. The differences stay the same.
     pub(crate) fn observing_holds(self) -> Self {
         Self { holds: Some(Holds::default()), ..self }
+    }
+
+    /// Leaves out the messages that the inbox has discarded, if an operator has acknowledged their type.
+    pub(crate) async fn excusing_acknowledged(mut self) -> Result<Self, ReconcileError> {
+        self.candidates.excusable = self.past_discards().await?;
+        Ok(self)
+    }
+
+    pub(crate) async fn past_discards(&self) -> Result<PastDiscards, ReconcileError> {
+        Box::pin(PastDiscards::read(&self.sides)).await
     }
 
     /// Compares only these messages. Their differences are then ordered only within a step.

@@ -19,6 +19,9 @@ pub(crate) struct Discard {
     pub(crate) first_at: DateTime<Utc>,
     pub(crate) last_at: DateTime<Utc>,
     pub(crate) state: DiscardState,
+    /// Also if the inbox takes the type by now.
+    #[serde(skip)]
+    pub(crate) is_acknowledged: bool,
 }
 
 /// What an operator has decided about a discarded type.
@@ -65,12 +68,26 @@ pub(crate) async fn discards(store: &Store) -> Result<Vec<Discard>, StoreError> 
         } else {
             DiscardState::New
         },
+        is_acknowledged: row.is_acknowledged,
         event_type: row.event_type,
         messages: row.messages.unsigned_abs(),
         first_at: row.first_at,
         last_at: row.last_at,
     });
     Ok(discards.collect())
+}
+
+/// The types that the inbox has discarded, and takes by now. A consumer is reconciled whatever its schema version
+/// and its grants, so there are none if this login cannot read the counts.
+pub(crate) async fn since_taken(store: &Store) -> Result<Vec<Discard>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/inbox/sql/discards_readable.sql");
+    if !query.fetch_one(store.executor()).await.map_err(failed("count discarded messages"))? {
+        return Ok(Vec::new());
+    }
+
+    let mut discards = discards(store).await?;
+    discards.retain(|discard| discard.state == DiscardState::Taken);
+    Ok(discards)
 }
 
 /// Names the new types and both remedies, if there are any. The text is not escaped.
@@ -103,7 +120,8 @@ pub(crate) async fn acknowledged(store: &Store) -> Result<Vec<String>, StoreErro
     query.fetch_all(store.executor()).await.map_err(failed("read the acknowledged event types"))
 }
 
-/// Records that the inbox is meant to discard these types, which have no version. Audited.
+/// Records that the inbox does not need what it discards or has discarded of these types, which have no version.
+/// Audited.
 #[cfg(feature = "cli")]
 pub(crate) async fn acknowledge(store: &Store, names: &[String], by: &str, reason: &str) -> Result<(), StoreError> {
     let query = sqlx::query_file!("src/inbox/sql/discards_acknowledge.sql", names, by, reason);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::ReconcileError;
 use super::consumer::{Lookup, Record, State};
+use super::discarded::PastDiscards;
 use super::producer;
 use super::producer::Written;
 use super::report::{Reason, Totals};
@@ -42,11 +43,13 @@ pub(super) struct Candidate {
 pub(super) struct Candidates {
     /// The filter values that no message has had so far.
     unused: Scope,
+    /// Empty unless the acknowledged ones are left out.
+    pub(super) excusable: PastDiscards,
 }
 
 impl Candidates {
     pub(super) fn new(scope: &Scope) -> Self {
-        Self { unused: scope.clone() }
+        Self { unused: scope.clone(), excusable: PastDiscards::default() }
     }
 
     /// Returns the messages in scope by aggregate and id, and counts the others.
@@ -88,6 +91,7 @@ impl Candidates {
             let excuse = match origin {
                 Origin::Exempt(_) | Origin::Unknown => None,
                 _ if owed.contains(&id) => (!awaits_restore).then_some(Reason::Owed),
+                _ if self.excusable.is_acknowledged(&message) => Some(Reason::Acknowledged),
                 _ => sides.expectation.intent(&message).is_excluded().then_some(Reason::NotMeant),
             };
             selected.push(Candidate { aggregate_id, id, aggregate_type, origin, excuse, written: Some(message) });

@@ -37,10 +37,11 @@ pub(crate) enum Standing<'a> {
 }
 
 impl<'a> Observation<'a> {
-    /// `None` if the message was skipped, only the consumer has it, or its records cannot tell.
+    /// `None` if the message was skipped or discarded on purpose, only the consumer has it, or its records cannot tell.
     pub(super) fn of(candidate: &'a Candidate, lookup: &'a Lookup) -> Option<Self> {
         let standing = match (candidate.origin, lookup.state) {
             (_, State::Expired | State::LegacyMark) => return None,
+            (_, State::Absent | State::Overtaken) if candidate.excuse == Some(Reason::Acknowledged) => return None,
             (Origin::Sent | Origin::SentRecently, State::Absent | State::Overtaken) => Standing::Absent {
                 is_overtaken: lookup.state == State::Overtaken,
                 is_owed: candidate.excuse == Some(Reason::Owed),

@@ -176,8 +176,15 @@ impl Pair {
         mut reconciliation: Reconciliation,
         follows_up: bool,
     ) -> Result<Verdict, ReconcileError> {
-        const NOT_DUE: [Reason; 6] =
-            [Reason::Filtered, Reason::NotMeant, Reason::Owed, Reason::Unsent, Reason::Skipped, Reason::Purged];
+        const NOT_DUE: [Reason; 7] = [
+            Reason::Filtered,
+            Reason::NotMeant,
+            Reason::Acknowledged,
+            Reason::Owed,
+            Reason::Unsent,
+            Reason::Skipped,
+            Reason::Purged,
+        ];
 
         let is_foreign = reconciliation.scanned() == 0 && reconciliation.has_other_sources;
         if let Some(DeclaredPair { outbox, .. }) = self.declared.as_ref().filter(|it| it.is_only_producer && is_foreign)
@@ -225,7 +232,7 @@ impl Pair {
     ) -> Result<ShortComparison, ReconcileError> {
         let selection = progress.selection();
         let first_unread = selection.sent_after;
-        let mut reconciliation = self.start(stores).await?.selecting(selection);
+        let mut reconciliation = self.start(stores).await?.excusing_acknowledged().await?.selecting(selection);
 
         let mut findings = Findings::default();
         while reconciliation.step_into(&mut findings).await? {

@@ -109,6 +109,9 @@ pub enum Reason {
     Owed,
     /// The consumer does not take its aggregate type, or was added to start after it.
     NotMeant,
+    /// The inbox discarded it before it took its event type, and an operator has acknowledged that type. Only a
+    /// schedule and the repair of what it reports leave these out.
+    Acknowledged,
 }
 
 impl std::fmt::Display for Reason {
@@ -125,6 +128,7 @@ impl std::fmt::Display for Reason {
             Self::Replayed => "lost by the producer, and enqueued again by its handler",
             Self::Owed => "owed to the inbox, which is behind",
             Self::NotMeant => "meant for other consumers, or sent before this one's start",
+            Self::Acknowledged => "discarded before the inbox took their type, and acknowledged",
         })
     }
 }

@@ -266,6 +266,19 @@ pub(super) fn only_reported(link: &Link) -> Option<String> {
     Some(format!("{}: {compared}. To compare all, leave out --reported", link.subject))
 }
 
+/// Both choices for the messages that an inbox discarded before it took their type.
+pub(super) fn once_discarded(link: &Link, Comparison { once_discarded, .. }: &Comparison) -> Option<String> {
+    let count: u64 = once_discarded.values().sum();
+    let text = format!(
+        "{count} of the missing messages are from a time when the inbox discarded their type ({}). If it needs them, \
+         let this repair store them. If not, run {} for each type, and repair with --reported, which then leaves \
+         them out",
+        listed(once_discarded.keys()),
+        link.consumer_locator.command("acknowledge --event-type=NAME --reason TEXT")
+    );
+    (count > 0).then(|| format!("{}: {text}", link.subject))
+}
+
 /// A repair does not wait for the producer.
 pub(super) fn still_being_sent(link: &Link, comparison: &Comparison) -> Option<String> {
     let count = comparison.survey.unsent();
@@ -319,6 +332,11 @@ pub(super) fn left_out(backfill: &Backfill) -> Vec<String> {
         (totals.not_compared.get(&Reason::Filtered).copied().unwrap_or(0) - discarded, &older),
         (survey.unwanted(), "of the messages that it lacks have a type that you have not named, and are left out"),
         (discarded, &discarded_types),
+        (
+            totals.not_compared.get(&Reason::Acknowledged).copied().unwrap_or(0),
+            "of the messages were discarded, and are left out because their type is acknowledged. To store them, \
+             leave out --reported",
+        ),
     ];
     let notes = notes.into_iter().filter(|(count, _)| *count > 0);
     notes.map(|(count, text)| format!("{}: {count} {text}", backfill.link.subject)).collect()

@@ -11,10 +11,11 @@ use super::request::Filter;
 use super::survey::{Question, Survey};
 use super::syntax::Syntax;
 use crate::message::MessageId;
+use crate::model::event_type::unversioned;
 use crate::model::locator::Locator;
 use crate::reconcile::{
     Coverage, Description, Difference, FileLink, Histories, Kind, Observation, ReconcileError, Reconciliation, Scope,
-    Totals, Written,
+    Standing, Totals, Written,
 };
 use crate::store::{Store, failed};
 
@@ -72,6 +73,8 @@ pub(super) struct Comparison {
     pub(super) totals: Totals,
     /// The messages that only the consumer has, each with its aggregate type if an inbox still has that.
     pub(super) unknown: BTreeMap<MessageId, Option<String>>,
+    /// By event type: the absent messages that the inbox may have discarded before it took that type.
+    pub(super) once_discarded: BTreeMap<String, u64>,
 }
 
 impl Link {
@@ -93,6 +96,9 @@ impl Link {
         let started = Reconciliation::start_described(&self.producer, &self.consumer, scope, description).await;
 
         let mut reconciliation = started.map_err(|error| self.failed(&error))?;
+        if self.scheduled.is_some() {
+            reconciliation = reconciliation.excusing_acknowledged().await.map_err(|error| self.failed(&error))?;
+        }
         if let Some(histories) = &self.histories {
             reconciliation = reconciliation.of_histories(histories.clone());
         }
@@ -151,14 +157,25 @@ impl Link {
         let mut survey = Survey::new(&self.filter, reconciliation.expectation().clone(), began_at);
         survey.judges_only_sent = self.is_repair;
         survey.expect_event_types(&reconciliation.listed_event_types());
+        let discards = reconciliation.past_discards().await.map_err(|error| self.failed(&error))?;
+
         let mut unknown = BTreeMap::new();
-        while let Some(differences) =
-            self.differences(&mut reconciliation, stop, |observation| survey.add(observation)).await?
-        {
+        let mut once_discarded = BTreeMap::<_, u64>::new();
+        let mut observe = |observation: Observation<'_>| {
+            let Observation { message, standing } = observation;
+            let is_lost = matches!(standing, Standing::Absent { is_owed: false, .. });
+            if is_lost && discards.includes(message) && !survey.expectation().intent(message).is_excluded() {
+                *once_discarded.entry(unversioned(&message.event_type).to_owned()).or_default() += 1;
+            }
+            survey.add(observation);
+        };
+        while let Some(differences) = self.differences(&mut reconciliation, stop, &mut observe).await? {
             let ids = differences.into_iter().filter(|it| it.kind == Kind::Unknown).flat_map(|it| it.ids);
             unknown.extend(self.with_types(ids.collect()).await?);
         }
-        Ok(Comparison { survey, unknown, totals: reconciliation.finish().await.map_err(|error| self.failed(&error))? })
+
+        let totals = reconciliation.finish().await.map_err(|error| self.failed(&error))?;
+        Ok(Comparison { survey, totals, unknown, once_discarded })
     }
 
     /// The remedies of a reconciliation name the options of its own command.

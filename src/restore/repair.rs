@@ -215,6 +215,7 @@ impl Repair {
             report.decisions.extend(judge(backfill));
             report.decisions.extend(decisions::of_held_predecessors(link, comparison));
 
+            report.notes.extend(decisions::once_discarded(link, comparison));
             report.notes.extend(decisions::only_reported(link));
             report.notes.extend(decisions::still_being_sent(link, comparison));
             report.notes.extend(decisions::left_out(backfill));

@@ -134,7 +134,7 @@ impl Reconciler {
         let stores = self.pair.connect().await?;
         let comparing = async {
             self.pair.check_event_types(&stores).await?;
-            let mut reconciliation = self.pair.start(&stores).await?;
+            let mut reconciliation = self.pair.start(&stores).await?.excusing_acknowledged().await?;
 
             let mut findings = Findings::default();
             let mut logged_at = Instant::now();

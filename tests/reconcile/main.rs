@@ -1,6 +1,7 @@
 //! `outbox reconcile`, on databases that are filled without a queue.
 
 mod command;
+mod discarded;
 mod fixture;
 mod inbox;
 mod marks;

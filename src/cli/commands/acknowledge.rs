@@ -23,8 +23,8 @@ pub(crate) struct AcknowledgeArgs {
     /// The topic, as `outbox status` names it
     #[arg(value_name = "kafka:TOPIC", value_parser = topic)]
     topic: Option<String>,
-    /// An event type that the inbox is meant to discard, in all its versions, or whose unhandled events so far
-    /// it does not need; repeatable
+    /// An event type that the inbox is meant to discard, in all its versions, or whose discarded or unhandled events
+    /// so far it does not need; repeatable
     #[arg(long, value_name = "NAME", value_parser = name)]
     event_type: Vec<String>,
     /// Reason, for the audit log
@@ -54,7 +54,8 @@ async fn of_topic(store: &Store, topic: &str, by: &str, reason: &str, output: Ou
     })
 }
 
-/// A type need not have arrived yet, so that it can be acknowledged in advance, or after a restore.
+/// A type need not have arrived yet, so that it can be acknowledged in advance, or after a restore. One that the
+/// inbox takes must have been discarded before, or there is nothing to acknowledge.
 async fn of_event_types(store: &Store, typed: &[String], by: &str, reason: &str, output: Output) -> anyhow::Result<()> {
     ensure!(inbox::is_inbox(store).await?, "this is an outbox, which discards nothing: select an inbox with --schema");
 
@@ -64,7 +65,9 @@ async fn of_event_types(store: &Store, typed: &[String], by: &str, reason: &str,
 
     let names = Subscription::new(&discarded).names();
     let list = subscription::read(store).await?;
-    if let Some(taken) = names.iter().find(|name| list.takes(name)) {
+    let counted = discards::discards(store).await?;
+    let count_of = |name: &str| counted.iter().find(|it| it.event_type == name).map_or(0, |it| it.messages);
+    if let Some(taken) = names.iter().find(|name| list.takes(name) && count_of(name) == 0) {
         bail!(
             "the inbox takes {}, so nothing was acknowledged: `outbox status` lists what it discards, and its \
              unhandled events",
@@ -74,11 +77,14 @@ async fn of_event_types(store: &Store, typed: &[String], by: &str, reason: &str,
 
     discards::acknowledge(store, &names, by, reason).await?;
     let dismissed = external::acknowledge(store, &skipped, by, reason).await?;
-    let counted = discards::discards(store).await?;
 
     let of_discards = names.iter().map(|name| {
-        let count = counted.iter().find(|discard| discard.event_type == *name).map_or(0, |discard| discard.messages);
-        format!("acknowledged that the inbox discards {}: {} so far", exact_name(name), messages(count))
+        let (shown, count) = (exact_name(name), messages(count_of(name)));
+        if list.takes(name) {
+            format!("acknowledged that the inbox does not need what it has discarded of {shown}: {count}")
+        } else {
+            format!("acknowledged that the inbox discards {shown}: {count} so far")
+        }
     });
     let of_unhandled = dismissed.iter().map(|(name, count)| {
         format!(
