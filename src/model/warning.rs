@@ -9,7 +9,8 @@ pub enum Warning {
     /// The server has physical standbys, but no synchronous one. Ignore it if no failover promotes them, as with
     /// RDS Multi-AZ and a read replica.
     Replication,
-    /// Messages go through SQS or SNS, and no reconciliation is scheduled.
+    /// Messages go through SQS or SNS, and no reconciliation is scheduled, or no outbox of the file feeds an
+    /// inbox's queue.
     Reconciliation,
 }
 

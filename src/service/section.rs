@@ -245,7 +245,7 @@ impl<'s> Section<'s> {
     pub(super) async fn warn_of_findings(&self, service: &Service) {
         let mut checks = [findings::of_file(self.system), findings::shared_sources(self.system)].concat();
         if !service.ignored_warnings.contains(&Warning::Reconciliation) {
-            checks.extend(reconciling::unscheduled(self.system));
+            checks.extend(reconciling::uncompared(self.system));
         }
         for part in self.system.selected() {
             checks.extend(self.check_program(service, part));

@@ -1,5 +1,7 @@
 //! One outbox or inbox of a system.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 
 use super::settings::{self, Settings, written};
@@ -77,6 +79,16 @@ impl Inbox {
     /// Whether it reads queues or topics.
     pub(crate) const fn has_receiver(&self) -> bool {
         !self.queues.is_empty() || !self.kafka_topics.is_empty()
+    }
+
+    /// Its queues that none of these destinations leads to. The file does not say which queue is subscribed to
+    /// which topic, so each topic accounts for one, and if that leaves any, all candidates are returned.
+    pub(super) fn unfed_queues(&self, destinations: &BTreeSet<&str>) -> Vec<&str> {
+        let is_fed = |name: &str| destinations.iter().any(|destination| destination.trim_end_matches('/') == name);
+        let without_route: Vec<_> = self.queues.iter().map(String::as_str).filter(|queue| !is_fed(queue)).collect();
+        let fed_topics = self.sns_topics.iter().filter(|topic| is_fed(topic)).count();
+
+        if without_route.len() > fed_topics { without_route } else { Vec::new() }
     }
 
     /// Whether it receives what is sent to this queue or topic.

@@ -98,10 +98,45 @@ pub(super) fn discarding_problem(inbox: &Part) -> String {
     )
 }
 
+/// Warns of each selected consumer behind SQS or SNS that no schedule compares.
+pub(crate) fn uncompared(system: &System) -> Vec<Check> {
+    [unscheduled(system), unfed_queues(system)].concat()
+}
+
+fn is_ignored(part: &Part) -> bool {
+    part.options::<WarningArgs>().is_ok_and(|args| args.ignored().contains(&Warning::Reconciliation))
+}
+
+/// Warns of each queue that no outbox of the file feeds. Delivery needs no such link, but a reconciliation does.
+pub(crate) fn unfed_queues(system: &System) -> Vec<Check> {
+    // A variable that is not set hides the kind.
+    let is_queue_or_topic = |name: &str| Kind::Sqs.matches(name) || Kind::Sns.matches(name) || name.starts_with("${");
+    let senders: Vec<_> = system.outboxes().filter(|outbox| outbox.destinations().any(is_queue_or_topic)).collect();
+    if senders.is_empty() {
+        return Vec::new();
+    }
+    let destinations: BTreeSet<_> = senders.iter().flat_map(|outbox| outbox.destinations()).collect();
+
+    // The producer runs the schedule, so it is told too.
+    let warns_of_all = senders.iter().any(|outbox| outbox.is_selected && !is_ignored(outbox));
+    let inboxes = system.inboxes().filter(|inbox| (warns_of_all || inbox.is_selected) && !is_ignored(inbox));
+
+    let mut checks = Vec::new();
+    for inbox in inboxes {
+        for queue in inbox.inbox.iter().flat_map(|it| it.unfed_queues(&destinations)) {
+            checks.push(Warning::Reconciliation.check(&format!(
+                "{} reads {queue}, which no outbox of the file is known to feed, so nothing reconciles it, and a \
+                 message that is lost there goes unnoticed: name its topic in the inbox's `subscribed-to`, or spell \
+                 the queue as its route does, with the same variables set",
+                inbox.name()
+            )));
+        }
+    }
+    checks
+}
+
 /// Warns of each selected way through SQS or SNS that has no schedule.
-pub(crate) fn unscheduled(system: &System) -> Vec<Check> {
-    let is_ignored =
-        |part: &Part| part.options::<WarningArgs>().is_ok_and(|args| args.ignored().contains(&Warning::Reconciliation));
+fn unscheduled(system: &System) -> Vec<Check> {
     // A variable that is not set hides the kind. An inbox that names it too reads a queue.
     let is_queue_or_topic = |name: &&str| !Kind::Inbox.matches(name) && !Kind::Kafka.matches(name);
 

@@ -233,6 +233,76 @@ async fn an_inbox_is_the_consumer_of_each_topic_in_a_comma_separated_list() {
     assert!(findings(&app, &file).contains("shop.public sends to bank.inbox through SQS or SNS"));
 }
 
+const UNFED: &str = "which no outbox of the file is known to feed";
+
+/// The shop sends to the queue of the bank. `mail` continues the table of an inbox that reads another queue.
+fn with_mail(queue: &Queue, mail: &str) -> String {
+    format!(
+        "{}
+         [service.mail.inbox]
+         embedded-handler = true
+         queue-url = '{}'
+         {mail}",
+        file(queue, "reconcile-every = '1d'"),
+        queue.url().replace(".fifo", "-mail.fifo")
+    )
+}
+
+#[tokio::test]
+async fn a_producer_warns_at_its_start_of_a_queue_that_nothing_feeds() {
+    let (app, queue) = tokio::join!(App::new(), Queue::fifo());
+    let service = Service::new("shop", app.pool.clone()).config_text(&with_mail(&queue, "")).unwrap();
+
+    assert_eq!(log_of(&app, service).await.matches(UNFED).count(), 1);
+}
+
+#[tokio::test]
+async fn check_warns_of_a_queue_that_nothing_feeds_and_still_passes() {
+    let (app, queue) = tokio::join!(App::new(), Queue::fifo());
+    for (mail, warns) in [("", true), ("ignore-warning = 'reconciliation'", false)] {
+        let file = TempFile::new(with_mail(&queue, mail));
+        let program = Outbox::new().with_aws().env("SHOP_DATABASE_URL", app.database.url());
+        let ran = program.run(&["check", "--json", "--service=shop", "--config", file.path()]);
+
+        assert_eq!((ran.code, ran.stdout.contains(UNFED)), (0, warns), "{ran}");
+    }
+}
+
+#[tokio::test]
+async fn a_topic_feeds_one_queue_of_each_inbox_that_is_subscribed_to_it() {
+    const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000:orders.fifo";
+    let (app, first, second) = tokio::join!(App::new(), Queue::fifo(), Queue::fifo());
+    let subscribed = format!("subscribed-to = '{TOPIC}'");
+    let both = format!("{}, {}", first.url(), second.url());
+
+    for (queues, subscription, warnings) in
+        [(first.url(), "", 1), (first.url(), &subscribed, 0), (&both, &subscribed, 2)]
+    {
+        let file = format!(
+            "service.shop.outbox.route.order = '{TOPIC}'
+             [service.mail.inbox]
+             embedded-handler = true
+             queue-url = '{queues}'
+             {subscription}"
+        );
+
+        assert_eq!(findings(&app, &file).matches(UNFED).count(), warnings, "{file}");
+    }
+}
+
+#[tokio::test]
+async fn a_file_that_sends_to_no_queue_or_topic_expects_no_feeder() {
+    let (app, queue) = tokio::join!(App::new(), Queue::fifo());
+    let file = format!(
+        "service.shop.outbox.route.order = 'inbox:inbox@mail'
+         service.mail.inbox = {{ queue-url = '{}', embedded-handler = true }}",
+        queue.url()
+    );
+
+    let findings = findings(&app, &file);
+    assert!(findings.contains("no two inboxes share a queue") && !findings.contains(UNFED), "{findings}");
+}
+
 #[tokio::test]
 async fn check_warns_of_a_comma_in_require_apply_for() {
     let app = App::new().await;

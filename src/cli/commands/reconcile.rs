@@ -19,7 +19,8 @@ use crate::options::database::ConsumerDatabaseArgs;
 use crate::options::usage::BadUsage;
 use crate::reconcile::Scope;
 use crate::reconcile::progress::SHORT_INTERVAL;
-use crate::system::{Link, System};
+use crate::runtime::host::Host;
+use crate::system::{Link, System, reconciling};
 
 mod job;
 mod repair;
@@ -138,6 +139,7 @@ pub(crate) async fn execute(args: ReconcileArgs, system: &System, output: Output
         vec![Job::new(&system.database, &consumer, with_age(scope, older_than)?, args.aggregate, output)?]
     };
     if let Some(interval) = args.every {
+        Host::Program.warn_of(&reconciling::unfed_queues(system));
         return schedule::serve(jobs, interval, args.short_every, args.listen).await;
     }
 
