@@ -456,6 +456,27 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxeventsdiscarded
           console_url: *overview
 
+      # A ticket: most new types are not meant for this inbox. `for` covers a deployment that lists the type.
+      - alert: OutboxNewTypeDiscarded
+        expr: |
+          max by (namespace, outbox) (
+            outbox_new_discarded_types{job="outbox"}
+            and on (namespace, outbox, instance)
+            topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"})
+          ) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}The inbox discards event types that are neither listed
+            nor acknowledged: {{ $value }}.
+          description: >-
+            Later events of their aggregates are applied without them. Run `outbox status`. Then list each type
+            and recover its events, or acknowledge it with the operator role.
+          runbook_url: docs/operations/runbook.md#outboxnewtypediscarded
+          console_url: *overview
+
       # The 1-minute window bridges restarts. An empty inbox raises no other alert.
       - alert: OutboxReceiverPaused
         expr: |

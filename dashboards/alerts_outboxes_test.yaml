@@ -19,6 +19,7 @@ tests:
       - {series: 'outbox_broken_adoptions{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
       - {series: 'outbox_receive_gaps{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
       - {series: 'outbox_unhandled_events{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
+      - {series: 'outbox_new_discarded_types{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
       - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '90x92'}
       - {series: 'outbox_guard_wait_info{job="outbox", namespace="prod", outbox="shard-1", instance="a", aggregate="order-90", waiters="session 2", holder="session 1"}', values: '1x92'}
       - {series: 'outbox_waiting_moves{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
@@ -41,6 +42,7 @@ tests:
       - {series: 'outbox_broken_adoptions{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
       - {series: 'outbox_receive_gaps{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
       - {series: 'outbox_unhandled_events{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
+      - {series: 'outbox_new_discarded_types{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
       - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '40x92'}
       - {series: 'outbox_guard_wait_info{job="outbox", namespace="prod", outbox="shard-2", instance="a", aggregate="order-40", waiters="session 2", holder="session 1"}', values: '1x92'}
       - {series: 'outbox_waiting_moves{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
@@ -63,6 +65,7 @@ tests:
       - {series: 'outbox_broken_adoptions{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
       - {series: 'outbox_receive_gaps{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
       - {series: 'outbox_unhandled_events{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
+      - {series: 'outbox_new_discarded_types{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
       - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '40x92'}
       - {series: 'outbox_guard_wait_info{job="outbox", namespace="staging", outbox="shard-1", instance="a", aggregate="order-40", waiters="session 2", holder="session 1"}', values: '1x92'}
       - {series: 'outbox_waiting_moves{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
@@ -89,6 +92,7 @@ tests:
           - {labels: '{alertname="OutboxAdoptionBroken", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxReceiveGap", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxUnhandledEvents", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
+          - {labels: '{alertname="OutboxNewTypeDiscarded", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxGuardWait", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxMoveWaiting", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxInboxBehind", severity="page", namespace="prod", outbox="shard-1", queue="inbox:mail"}', value: 1}

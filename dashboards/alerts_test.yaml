@@ -1439,6 +1439,29 @@ tests:
       - {eval_time: 62m, alertname: OutboxEventsDiscarded, exp_alerts: *discarded}
       - {eval_time: 64m, alertname: OutboxEventsDiscarded}
 
+  - name: a discarded type raises a ticket until it is listed or acknowledged
+    interval: 1m
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '60+60x20'}
+      - {series: 'outbox_new_discarded_types{job="outbox", instance="a"}', values: '0 1x10 0x8'}
+      # This replica has lost its database, and still exports an old count.
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="b"}', values: '1x20'}
+      - {series: 'outbox_new_discarded_types{job="outbox", instance="b"}', values: '3x20'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: OutboxNewTypeDiscarded}
+      - eval_time: 7m
+        alertname: OutboxNewTypeDiscarded
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: "The inbox discards event types that are neither listed nor acknowledged: 1."
+              description: >-
+                Later events of their aggregates are applied without them. Run `outbox status`. Then list each
+                type and recover its events, or acknowledge it with the operator role.
+              runbook_url: docs/operations/runbook.md#outboxnewtypediscarded
+              console_url: http://127.0.0.1:9470/
+      - {eval_time: 13m, alertname: OutboxNewTypeDiscarded}
+
   - name: one unsafe message behind an attribute filter pages for an hour
     interval: 1m
     input_series:

@@ -405,6 +405,11 @@ pub(crate) const DISCARDED: Metric = Metric {
         "Messages that an inbox has discarded, because its list lacks their type; types after the first 500 count as `*`",
     )
 };
+pub(crate) const NEW_DISCARDED_TYPES: Metric = of_table(
+    "outbox_new_discarded_types",
+    &[],
+    "Event types that an inbox has discarded, and that are neither in its list nor acknowledged",
+);
 pub(crate) const UNHANDLED_EVENTS: Metric = of_table(
     "outbox_unhandled_events",
     &[],
@@ -609,6 +614,7 @@ pub const CATALOG: &[Metric] = &[
     BROKEN_ADOPTIONS,
     GAPS,
     DISCARDED,
+    NEW_DISCARDED_TYPES,
     UNHANDLED_EVENTS,
     CHANGED_REPEATS,
     WAITING_MOVES,

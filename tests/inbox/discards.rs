@@ -146,6 +146,18 @@ async fn a_dispatcher_exports_the_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_dispatcher_counts_the_types_that_are_neither_listed_nor_acknowledged() {
+    let inbox = taking_paid().await;
+    inbox.receive(&["Listed", "Acknowledged", "Renamed", "Renamed.v2"].map(of_type)).await;
+    inbox.ok("migrate --inbox --event-type=Paid --event-type=Listed");
+    inbox.ok("acknowledge --event-type=Acknowledged --reason=unneeded");
+
+    let running = Running::begin(&inbox.database, &["--schema=ledger", "--to=stdout"]).await;
+
+    eventually("it is exported", || async { running.metrics().await.contains("outbox_new_discarded_types 1\n") }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dispatcher_logs_each_new_type_once() {
     let inbox = taking_paid().await;
     let queue = Queue::fifo().await;

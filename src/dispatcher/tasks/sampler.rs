@@ -190,6 +190,9 @@ impl DiscardCounter {
             warn!(target: LOG, event_types, "the inbox discards a new event type; see `outbox status`");
         }
 
+        let new_types = discards.iter().filter(|discard| discard.is_new()).count();
+        metrics::set(&metrics::NEW_DISCARDED_TYPES, new_types as f64);
+
         let unlisted = discards.iter().filter(|discard| discard.state != DiscardState::Taken);
         let missed = unlisted.filter_map(|discard| {
             let before = self.application.discarded_before.get(&discard.event_type)?;
