@@ -1220,7 +1220,8 @@ groups:
             {{ if match "^[^.]+[.][^.]+$" $labels.consumer }}--service {{ $labels.consumer }} {{ end -}}
             --repair --reported --reason TEXT`. If the inbox discarded them before it took their event type, and does
             not need them, run `outbox acknowledge --event-type NAME --reason TEXT` on the inbox instead.
-            {{- else }}Run `outbox reconcile` for their ids and the next steps.{{ end }}
+            Use an operator's login: both need the operator role, and the repair also the inbox's receiver role.
+            {{- else }}Run `outbox reconcile`, which needs only the reader role, for their ids and the next steps.{{ end }}
           runbook_url: docs/operations/runbook.md#outboxreconciledifference
           console_url: *overview
 
@@ -1240,7 +1241,7 @@ groups:
             {{ with $labels.outbox }}{{ . }}: {{ end }}
             {{- if eq $labels.job "outbox" }}Reconciliation{{ else }}{{ $labels.job }}{{ end }}
             found {{ $labels.kind }} messages{{ with $labels.consumer }} at {{ . }}{{ end }}: {{ $value }}.
-          description: Run `outbox reconcile` for their ids and the next steps.
+          description: Run `outbox reconcile`, which needs only the reader role, for their ids and the next steps.
           runbook_url: docs/operations/runbook.md#outboxreconciledifference
           console_url: *overview
 

@@ -583,12 +583,13 @@ tests:
                 `outbox reconcile --repair --reported --reason TEXT`.
                 If the inbox discarded them before it took their event type, and does not need them, run
                 `outbox acknowledge --event-type NAME --reason TEXT` on the inbox instead.
+                Use an operator's login: both need the operator role, and the repair also the inbox's receiver role.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
               console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: ticket, job: outbox-reconcile, namespace: prod, outbox: shard-1, consumer: billing, kind: late}
             exp_annotations:
               summary: "shard-1: outbox-reconcile found late messages at billing: 2."
-              description: Run `outbox reconcile` for their ids and the next steps.
+              description: Run `outbox reconcile`, which needs only the reader role, for their ids and the next steps.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
               console_url: http://127.0.0.1:9470/
 

@@ -1944,12 +1944,13 @@ tests:
                 `outbox reconcile --repair --reported --reason TEXT`.
                 If the inbox discarded them before it took their event type, and does not need them, run
                 `outbox acknowledge --event-type NAME --reason TEXT` on the inbox instead.
+                Use an operator's login: both need the operator role, and the repair also the inbox's receiver role.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
               console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: ticket, job: outbox-reconcile, kind: late}
             exp_annotations:
               summary: "outbox-reconcile found late messages: 1."
-              description: Run `outbox reconcile` for their ids and the next steps.
+              description: Run `outbox reconcile`, which needs only the reader role, for their ids and the next steps.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
               console_url: http://127.0.0.1:9470/
       - {eval_time: 13m, alertname: OutboxReconcileDifference}
@@ -1972,12 +1973,13 @@ tests:
                 `outbox reconcile --service billing.inbox --repair --reported --reason TEXT`.
                 If the inbox discarded them before it took their event type, and does not need them, run
                 `outbox acknowledge --event-type NAME --reason TEXT` on the inbox instead.
+                Use an operator's login: both need the operator role, and the repair also the inbox's receiver role.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
               console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: page, job: outbox, outbox: orders.public, consumer: billing.inbox, kind: unknown}
             exp_annotations:
               summary: "orders.public: Reconciliation found unknown messages at billing.inbox: 1."
-              description: Run `outbox reconcile` for their ids and the next steps.
+              description: Run `outbox reconcile`, which needs only the reader role, for their ids and the next steps.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
               console_url: http://127.0.0.1:9470/
 
@@ -1994,7 +1996,7 @@ tests:
           - exp_labels: {severity: ticket, job: outbox, outbox: orders.public, consumer: billing.inbox, kind: late}
             exp_annotations:
               summary: "orders.public: Reconciliation found late messages at billing.inbox: 1."
-              description: Run `outbox reconcile` for their ids and the next steps.
+              description: Run `outbox reconcile`, which needs only the reader role, for their ids and the next steps.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
               console_url: http://127.0.0.1:9470/
       - eval_time: 20m

@@ -5,6 +5,7 @@ mod discarded;
 mod fixture;
 mod inbox;
 mod marks;
+mod on_call;
 mod producer;
 mod repair;
 mod reported;
