@@ -13,6 +13,7 @@ DECLARE
     suffix CONSTANT text COLLATE "C" := substr(key, length(own_source) + 2);
     wanted bigint;
     key_revision integer;
+    moved_to bigint;
     aggregate text COLLATE "C";
     lock_key bigint;
     last_applied bigint;
@@ -38,6 +39,17 @@ BEGIN
     SELECT o.aggregate_id,
            (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = o.aggregate_id)
     INTO aggregate, last_applied FROM outbox AS o WHERE o.id = wanted;
+    IF NOT FOUND THEN
+        moved_to := outbox_apply_moved(wanted, key_revision);
+        IF moved_to IS NOT NULL THEN
+            -- The kept key stands for the first revision under the new id.
+            wanted := moved_to;
+            key_revision := 0;
+            SELECT o.aggregate_id,
+                   (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = o.aggregate_id)
+            INTO aggregate, last_applied FROM outbox AS o WHERE o.id = wanted;
+        END IF;
+    END IF;
     lock_key := outbox_apply_lock(aggregate);
     IF NOT pg_try_advisory_xact_lock(lock_key) THEN
         PERFORM outbox_apply_wait(wanted, lock_key);
@@ -105,7 +117,8 @@ BEGIN
                     AND p.aggregate_type = ANY (required_types)
                   ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS nearest;
         ELSIF message.predecessor IS NOT NULL THEN
-            IF outbox_requires_apply() THEN
+            -- A request with a kept key may be from before the move, and must not pass the late message.
+            IF moved_to IS NOT NULL OR outbox_requires_apply() THEN
                 PERFORM outbox_apply_check_predecessor(wanted, message.predecessor);
             END IF;
         END IF;

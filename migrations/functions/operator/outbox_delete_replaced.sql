@@ -10,6 +10,7 @@ BEGIN
         DELETE FROM outbox_cause WHERE true;
         DELETE FROM outbox_repeat WHERE true;
         DELETE FROM outbox_unhandled WHERE true;
+        DELETE FROM outbox_reordered WHERE true;
         RETURN NULL;
     END IF;
     IF EXISTS (SELECT FROM outbox_replaced) THEN

@@ -2,11 +2,18 @@
 CREATE OR REPLACE FUNCTION outbox_erase(ids bigint[], operator_name text, why text)
 RETURNS SETOF bigint LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off AS $$
 DECLARE
+    given_id bigint;
     next_id bigint;
+    audited_names text[];
     was record;
     audited_key text;
 BEGIN
-    FOREACH next_id IN ARRAY ids LOOP
+    FOREACH given_id IN ARRAY ids LOOP
+        -- `outbox reorder` gives a message a new id, and its older audit entries keep the former ones.
+        next_id := coalesce((SELECT r.message_id FROM outbox_reordered AS r WHERE r.former_id = given_id), given_id);
+        audited_names := next_id::text
+            || ARRAY(SELECT r.former_id::text FROM outbox_reordered AS r WHERE r.message_id = next_id);
+
         SELECT o.aggregate_id, o.status, o.attempts INTO was
         FROM outbox AS o WHERE o.id = next_id FOR UPDATE;
         IF was.status <> 'done' THEN
@@ -20,7 +27,7 @@ BEGIN
         DELETE FROM outbox_failure AS f WHERE f.message_id = next_id;
         WITH redacted AS (
             UPDATE outbox_audit AS a SET before = a.before - 'last_error'
-            WHERE a.kind = 'message' AND a.name = next_id::text AND a.before ? 'last_error'
+            WHERE a.kind = 'message' AND a.name = ANY (audited_names) AND a.before ? 'last_error'
             RETURNING a.aggregate_id
         ), received AS (
             -- A digest would confirm a guess of the contents.
@@ -35,7 +42,7 @@ BEGIN
                 coalesce(was.aggregate_id, audited_key), why,
                 jsonb_build_object('status', coalesce(was.status, 'purged'), 'attempts', was.attempts),
                 jsonb_build_object('status', coalesce(was.status, 'purged')));
-        RETURN NEXT next_id;
+        RETURN NEXT given_id;
     END LOOP;
 END
 $$;
