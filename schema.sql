@@ -196,7 +196,7 @@ ALTER SEQUENCE outbox_audit_id_seq SET LOGGED;
 
 --- constraint outbox_audit_action_known on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_action_known
-    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text, 'acknowledge'::text, 'add'::text, 'remove'::text, 'rename'::text, 'unskip'::text, 'heal'::text]));
+    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text, 'acknowledge'::text, 'add'::text, 'remove'::text, 'rename'::text, 'unskip'::text, 'heal'::text, 'reorder'::text]));
 
 --- constraint outbox_audit_by_not_empty on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_by_not_empty
@@ -623,6 +623,20 @@ CREATE TABLE outbox_reopened (
 --- constraint outbox_reopened_pkey on outbox_reopened
 ALTER TABLE outbox_reopened ADD CONSTRAINT outbox_reopened_pkey
     PRIMARY KEY (aggregate_id, entry);
+
+--- table outbox_reordered
+CREATE TABLE outbox_reordered (
+    former_id bigint NOT NULL,
+    message_id bigint NOT NULL,
+    key_revision integer
+);
+
+--- constraint outbox_reordered_pkey on outbox_reordered
+ALTER TABLE outbox_reordered ADD CONSTRAINT outbox_reordered_pkey
+    PRIMARY KEY (former_id);
+
+--- index outbox_reordered_message on outbox_reordered
+CREATE INDEX outbox_reordered_message ON outbox_reordered USING btree (message_id);
 
 --- table outbox_repeat
 CREATE TABLE outbox_repeat (
@@ -1268,6 +1282,7 @@ DECLARE
     suffix CONSTANT text COLLATE "C" := substr(key, length(own_source) + 2);
     wanted bigint;
     key_revision integer;
+    moved_to bigint;
     aggregate text COLLATE "C";
     lock_key bigint;
     last_applied bigint;
@@ -1293,6 +1308,17 @@ BEGIN
     SELECT o.aggregate_id,
            (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = o.aggregate_id)
     INTO aggregate, last_applied FROM outbox AS o WHERE o.id = wanted;
+    IF NOT FOUND THEN
+        moved_to := outbox_apply_moved(wanted, key_revision);
+        IF moved_to IS NOT NULL THEN
+            -- The kept key stands for the first revision under the new id.
+            wanted := moved_to;
+            key_revision := 0;
+            SELECT o.aggregate_id,
+                   (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = o.aggregate_id)
+            INTO aggregate, last_applied FROM outbox AS o WHERE o.id = wanted;
+        END IF;
+    END IF;
     lock_key := outbox_apply_lock(aggregate);
     IF NOT pg_try_advisory_xact_lock(lock_key) THEN
         PERFORM outbox_apply_wait(wanted, lock_key);
@@ -1360,7 +1386,8 @@ BEGIN
                     AND p.aggregate_type = ANY (required_types)
                   ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS nearest;
         ELSIF message.predecessor IS NOT NULL THEN
-            IF outbox_requires_apply() THEN
+            -- A request with a kept key may be from before the move, and must not pass the late message.
+            IF moved_to IS NOT NULL OR outbox_requires_apply() THEN
                 PERFORM outbox_apply_check_predecessor(wanted, message.predecessor);
             END IF;
         END IF;
@@ -1556,6 +1583,23 @@ BEGIN
         RETURN parts[1];
     END IF;
     RETURN outbox_audited_source();
+END
+$function$;
+
+--- function outbox_apply_moved(bigint, integer)
+CREATE OR REPLACE FUNCTION outbox_apply_moved(key_id bigint, revision integer)
+ RETURNS bigint
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    move outbox_reordered;
+BEGIN
+    SELECT * INTO move FROM outbox_reordered AS r WHERE r.former_id = key_id;
+    IF FOUND AND move.key_revision IS DISTINCT FROM revision THEN
+        PERFORM outbox_apply_reject(key_id, format(
+            'was moved by an operator, and is now message %s, so this request is stale: roll back', move.message_id));
+    END IF;
+    RETURN move.message_id;
 END
 $function$;
 
@@ -2401,6 +2445,7 @@ BEGIN
         DELETE FROM outbox_cause WHERE true;
         DELETE FROM outbox_repeat WHERE true;
         DELETE FROM outbox_unhandled WHERE true;
+        DELETE FROM outbox_reordered WHERE true;
         RETURN NULL;
     END IF;
     IF EXISTS (SELECT FROM outbox_replaced) THEN
@@ -2679,11 +2724,18 @@ CREATE OR REPLACE FUNCTION outbox_erase(ids bigint[], operator_name text, why te
  SET search_path TO :"schema", 'pg_temp'
 AS $function$
 DECLARE
+    given_id bigint;
     next_id bigint;
+    audited_names text[];
     was record;
     audited_key text;
 BEGIN
-    FOREACH next_id IN ARRAY ids LOOP
+    FOREACH given_id IN ARRAY ids LOOP
+        -- `outbox reorder` gives a message a new id, and its older audit entries keep the former ones.
+        next_id := coalesce((SELECT r.message_id FROM outbox_reordered AS r WHERE r.former_id = given_id), given_id);
+        audited_names := next_id::text
+            || ARRAY(SELECT r.former_id::text FROM outbox_reordered AS r WHERE r.message_id = next_id);
+
         SELECT o.aggregate_id, o.status, o.attempts INTO was
         FROM outbox AS o WHERE o.id = next_id FOR UPDATE;
         IF was.status <> 'done' THEN
@@ -2697,7 +2749,7 @@ BEGIN
         DELETE FROM outbox_failure AS f WHERE f.message_id = next_id;
         WITH redacted AS (
             UPDATE outbox_audit AS a SET before = a.before - 'last_error'
-            WHERE a.kind = 'message' AND a.name = next_id::text AND a.before ? 'last_error'
+            WHERE a.kind = 'message' AND a.name = ANY (audited_names) AND a.before ? 'last_error'
             RETURNING a.aggregate_id
         ), received AS (
             -- A digest would confirm a guess of the contents.
@@ -2712,7 +2764,7 @@ BEGIN
                 coalesce(was.aggregate_id, audited_key), why,
                 jsonb_build_object('status', coalesce(was.status, 'purged'), 'attempts', was.attempts),
                 jsonb_build_object('status', coalesce(was.status, 'purged')));
-        RETURN NEXT next_id;
+        RETURN NEXT given_id;
     END LOOP;
 END
 $function$;
@@ -4483,6 +4535,255 @@ BEGIN
 END
 $function$;
 
+--- function outbox_reorder(text, text, text, boolean)
+CREATE OR REPLACE FUNCTION outbox_reorder(aggregate text, operator_name text, why text, is_dry_run boolean, OUT obstacle text, OUT obstacle_id bigint, OUT admitted bigint[], OUT moved bigint[], OUT tried bigint[], OUT new_ids bigint[])
+ RETURNS record
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET lock_timeout TO '5s'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    -- They are moved in one statement, which has ten seconds.
+    max_moved CONSTANT integer := 10000;
+    arrival outbox_incoming;
+    late bigint[];
+    was record;
+    new_id bigint;
+    new_status text;
+BEGIN
+    IF NOT is_dry_run THEN
+        -- With a receiver's locks, no new message can get an id between those that are drawn here.
+        arrival.aggregate_id := aggregate;
+        PERFORM outbox_store_lock(ARRAY[arrival], false, false);
+        -- A claim skips these rows, and later finds none under the id that it saw.
+        PERFORM FROM outbox AS o
+        WHERE (o.aggregate_id, o.id) > (aggregate, 0) AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
+          AND o.status IN ('pending', 'processing', 'dead')
+        ORDER BY o.aggregate_id, o.id FOR UPDATE;
+    END IF;
+
+    SELECT coalesce(array_agg(p.id ORDER BY p.place) FILTER (WHERE p.is_late), '{}'),
+           coalesce(array_agg(p.id ORDER BY p.place) FILTER (WHERE p.is_admitted), '{}'),
+           coalesce(array_agg(p.id ORDER BY p.place) FILTER (WHERE p.must_move), '{}'),
+           coalesce(array_agg(p.id ORDER BY p.place) FILTER (WHERE p.must_move AND p.was_tried), '{}')
+    INTO late, admitted, moved, tried FROM outbox_reorder_plan(aggregate) AS p;
+    new_ids := '{}';
+    IF admitted = '{}' AND moved = '{}' THEN
+        RETURN;
+    END IF;
+
+    -- A request can outlive its timeout. If no handler has this lock, the records that are read next are final.
+    IF NOT is_dry_run AND NOT pg_try_advisory_xact_lock(outbox_apply_lock(aggregate)) THEN
+        obstacle := 'open_transaction';
+    ELSIF cardinality(moved) > max_moved THEN
+        obstacle := 'too_many';
+    ELSE
+        SELECT o.obstacle, o.obstacle_id INTO obstacle, obstacle_id
+        FROM outbox_reorder_obstacle(aggregate, late, moved) AS o;
+    END IF;
+    IF obstacle IS NOT NULL OR is_dry_run THEN
+        RETURN;
+    END IF;
+
+    -- A handler with an older REPEATABLE READ snapshot would still find a message under its former id, and
+    -- apply it a second time. After this write, its outbox_apply is a serialization failure.
+    INSERT INTO outbox_applied_last AS l (aggregate_id, message_id) VALUES (aggregate, 0)
+    ON CONFLICT (aggregate_id) DO UPDATE SET message_id = l.message_id;
+
+    FOR was IN
+        SELECT p.is_admitted, p.must_move, m.*
+        FROM outbox_reorder_plan(aggregate) AS p CROSS JOIN LATERAL (
+            SELECT o.id, o.status, o.attempts, o.last_error, o.died_at, o.lease_version
+            FROM outbox AS o WHERE o.id = p.id LIMIT 1) AS m
+        WHERE p.is_admitted OR p.must_move
+        ORDER BY p.place
+    LOOP
+        new_id := was.id;
+        IF was.must_move THEN
+            new_id := outbox_reorder_move(was.id);
+            new_ids := new_ids || new_id;
+        END IF;
+
+        -- A successor may have died for lack of the late message. Every other gate needs its own decision.
+        new_status := CASE
+            WHEN was.is_admitted THEN 'pending'
+            WHEN was.lease_version > 0 AND was.died_at IS NOT NULL AND was.last_error NOT LIKE 'Crashed:%'
+            THEN 'pending'
+            ELSE was.status END;
+        IF new_status = 'pending' THEN
+            UPDATE outbox AS o
+            SET status = 'pending', attempts = 0, available_at = now(), parked = false, died_at = NULL,
+                last_error = CASE WHEN NOT was.is_admitted THEN o.last_error END,
+                error_code = CASE WHEN NOT was.is_admitted THEN o.error_code END
+            WHERE o.id = new_id
+            RETURNING o.id INTO STRICT new_id;
+        END IF;
+
+        INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
+        VALUES (operator_name, 'reorder', 'message', new_id::text, aggregate, why,
+                jsonb_build_object('id', was.id, 'status', was.status, 'attempts', was.attempts,
+                                   'last_error', was.last_error, 'died_at', was.died_at),
+                jsonb_build_object('id', new_id, 'status', new_status));
+    END LOOP;
+END
+$function$;
+
+--- function outbox_reorder_move(bigint)
+CREATE OR REPLACE FUNCTION outbox_reorder_move(old_id bigint)
+ RETURNS bigint
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    revision CONSTANT integer := (
+        SELECT count(*) FROM outbox_audit AS a
+        WHERE a.kind = 'message' AND a.name = old_id::text AND a.action IN ('retry', 'replace'));
+    new_id bigint;
+    is_copy boolean;
+    has_older_key boolean;
+BEGIN
+    -- With an earlier first try, `outbox verify` would take it to have overtaken the late message.
+    UPDATE outbox AS o SET id = DEFAULT, first_tried_at = NULL, done_below = NULL
+    WHERE o.id = old_id
+    RETURNING o.id, o.headers ? 'outbox-original-id' INTO STRICT new_id, is_copy;
+
+    UPDATE outbox_received SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_received_traits SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_received_alias SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_received_cause SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_received_cause SET original_id = new_id WHERE original_id = old_id;
+    UPDATE outbox_repeat SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_replaced SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_failure SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_response SET message_id = new_id WHERE message_id = old_id;
+    -- This column has no index.
+    IF is_copy THEN
+        UPDATE outbox_resend_item SET copy_id = new_id WHERE copy_id = old_id;
+    END IF;
+
+    -- After an earlier move, it still has the key from before that, unless it was retried since.
+    UPDATE outbox_reordered AS r
+    SET message_id = new_id, key_revision = CASE WHEN revision = 0 THEN r.key_revision END
+    WHERE r.message_id = old_id;
+    has_older_key := FOUND AND revision = 0;
+    INSERT INTO outbox_reordered (former_id, message_id, key_revision)
+    VALUES (old_id, new_id, CASE WHEN NOT has_older_key THEN revision END);
+    RETURN new_id;
+END
+$function$;
+
+--- function outbox_reorder_obstacle(text, bigint[], bigint[])
+CREATE OR REPLACE FUNCTION outbox_reorder_obstacle(aggregate text, late bigint[], moved bigint[], OUT obstacle text, OUT obstacle_id bigint)
+ RETURNS record
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+DECLARE
+    last_handled bigint;
+    first_late record;
+BEGIN
+    -- In these two cases, a message can be late because of another source, whose ids are unrelated.
+    IF 'outbox:unknown' = ANY (outbox_receive_sources(aggregate))
+        OR EXISTS (SELECT FROM outbox AS o WHERE o.id = ANY (late) AND o.headers ? 'outbox:moved-to')
+    THEN
+        obstacle := 'unknown_order';
+        RETURN;
+    END IF;
+
+    -- Unless records are required, the handler must have written one, also for what it last did here.
+    IF NOT outbox_requires_apply() THEN
+        SELECT o.id INTO last_handled FROM outbox AS o
+        WHERE (o.aggregate_id, o.id) > (aggregate, 0) AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
+          AND o.status LIKE 'done' AND o.skip_reason IS NULL
+        ORDER BY o.aggregate_id DESC, o.id DESC LIMIT 1;
+        IF (SELECT max(a.message_id) FROM outbox_applied AS a) IS NULL
+            OR last_handled IS NOT NULL
+               AND NOT EXISTS (SELECT FROM outbox_applied AS a WHERE a.message_id = last_handled)
+        THEN
+            obstacle := 'no_records';
+            RETURN;
+        END IF;
+    END IF;
+
+    -- Of the finished successors, only a skipped one without a record has had no effect.
+    FOR first_late IN
+        SELECT r.source, min(r.outbox_id) AS outbox_id FROM outbox_received AS r
+        WHERE r.message_id = ANY (late) GROUP BY r.source
+    LOOP
+        SELECT r.message_id INTO obstacle_id FROM outbox_received AS r
+        WHERE r.aggregate_id = aggregate AND r.source = first_late.source AND r.outbox_id > first_late.outbox_id
+          AND (SELECT c.is_dropped FROM outbox_received_cause AS c WHERE c.message_id = r.message_id) IS NOT TRUE
+          AND ((SELECT o.status <> 'done' OR o.skip_reason IS NOT NULL
+                FROM outbox AS o WHERE o.id = r.message_id) IS NOT TRUE
+               OR (SELECT true FROM outbox_applied AS a WHERE a.message_id = r.message_id)
+               -- These skips settle a message that its handler has had, and that may have been applied as a copy.
+               OR (SELECT true FROM outbox_audit AS a
+                   WHERE a.kind = 'message' AND a.name = r.message_id::text
+                     AND (a.action = 'reapply' OR a.action = 'skip' AND a.before ->> 'status' = 'done') LIMIT 1))
+        ORDER BY r.outbox_id LIMIT 1;
+        IF FOUND OR EXISTS (SELECT FROM outbox_received_expired AS e
+                            WHERE e.aggregate_id = aggregate AND e.source = first_late.source
+                              AND e.outbox_id > first_late.outbox_id)
+        THEN
+            obstacle := 'applied';
+            RETURN;
+        END IF;
+    END LOOP;
+
+    SELECT m.obstacle, m.id INTO obstacle, obstacle_id
+    FROM (SELECT o.id, CASE
+                     WHEN (SELECT true FROM outbox_applied AS a WHERE a.message_id = o.id) THEN 'applied'
+                     -- `--apply-again` has deleted its record.
+                     WHEN (SELECT true FROM outbox_audit AS a
+                           WHERE a.kind = 'message' AND a.name = o.id::text AND a.action = 'reapply' LIMIT 1)
+                     THEN 'applied'
+                     WHEN (SELECT true FROM outbox_response AS s WHERE (s.message_id, s.kind) = (o.id, 'success') LIMIT 1)
+                          OR o.last_error LIKE 'TransactionEnded:%'
+                     THEN 'unrecorded'
+                     WHEN o.status = 'processing' THEN 'in_flight' END AS obstacle
+          FROM outbox AS o WHERE o.id = ANY (moved)) AS m
+    WHERE m.obstacle IS NOT NULL
+    ORDER BY m.id LIMIT 1;
+END
+$function$;
+
+--- function outbox_reorder_plan(text)
+CREATE OR REPLACE FUNCTION outbox_reorder_plan(aggregate text)
+ RETURNS TABLE(id bigint, place bigint, is_late boolean, is_admitted boolean, must_move boolean, was_tried boolean)
+ LANGUAGE sql
+ STABLE
+AS $function$
+    WITH unfinished AS MATERIALIZED (
+        SELECT o.id, sent.source, sent.outbox_id,
+               o.lease_version = 0 AND o.last_error LIKE '%LateArrival:%' AS arrived_late,
+               o.status = 'dead' AND o.lease_version = 0 AND o.last_error LIKE 'LateArrival:%'
+                   AND o.last_error NOT LIKE '%EscapedContent:%' AS is_only_late,
+               -- An earlier move has cleared first_tried_at.
+               o.first_tried_at IS NOT NULL
+                   OR (SELECT true FROM outbox_failure AS f WHERE f.message_id = o.id LIMIT 1) AS was_tried
+        FROM outbox AS o
+        LEFT JOIN LATERAL (
+            SELECT r.source, r.outbox_id FROM outbox_received AS r
+            WHERE r.message_id = o.id AND r.outbox_id IS NOT NULL
+              AND o.headers ->> 'outbox:id' NOT LIKE '%-conflict-%'
+              AND (SELECT c.original_id FROM outbox_received_cause AS c WHERE c.message_id = o.id) IS NULL
+            LIMIT 1) AS sent ON true
+        WHERE (o.aggregate_id, o.id) > (aggregate, 0) AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
+          AND o.status IN ('pending', 'processing', 'dead')
+    ), placed AS (
+        SELECT u.*, row_number() OVER (ORDER BY u.goes_before, u.outbox_id, u.id) AS place
+        FROM (SELECT u.*,
+                     CASE WHEN u.outbox_id IS NULL THEN u.id
+                          ELSE min(u.id) OVER (PARTITION BY u.source ORDER BY u.outbox_id DESC) END AS goes_before
+              FROM unfinished AS u) AS u
+    )
+    SELECT p.id, p.place, p.goes_before < p.id OR p.arrived_late IS TRUE, p.is_only_late IS TRUE,
+           bool_or(p.id < p.previous_id) OVER (ORDER BY p.place) IS TRUE, p.was_tried IS TRUE
+    FROM (SELECT p.*, lag(p.id) OVER (ORDER BY p.place) AS previous_id FROM placed AS p) AS p
+$function$;
+
 --- function outbox_repair(bigint, bigint, jsonb, text, text, boolean)
 CREATE OR REPLACE FUNCTION outbox_repair(gate_id bigint, gate_version bigint, changes jsonb, operator_name text, why text, is_dry_run boolean, OUT repaired bigint[], OUT problem text)
  RETURNS record
@@ -6010,6 +6311,9 @@ REVOKE EXECUTE ON FUNCTION outbox_apply_lock(text) FROM PUBLIC;
 --- revoke EXECUTE on outbox_apply_lost_source(text)
 REVOKE EXECUTE ON FUNCTION outbox_apply_lost_source(text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_apply_moved(bigint, integer)
+REVOKE EXECUTE ON FUNCTION outbox_apply_moved(bigint, integer) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_apply_reject(bigint, text)
 REVOKE EXECUTE ON FUNCTION outbox_apply_reject(bigint, text) FROM PUBLIC;
 
@@ -6327,6 +6631,21 @@ REVOKE EXECUTE ON FUNCTION outbox_rename_consumer(text, text, text, text) FROM P
 
 --- revoke EXECUTE on outbox_reopen()
 REVOKE EXECUTE ON FUNCTION outbox_reopen() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_reorder(text, text, text, boolean)
+REVOKE EXECUTE ON FUNCTION outbox_reorder(text, text, text, boolean) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_reorder_move(bigint)
+REVOKE EXECUTE ON FUNCTION outbox_reorder_move(bigint) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_reorder_obstacle(text, bigint[], bigint[])
+REVOKE EXECUTE ON FUNCTION outbox_reorder_obstacle(text, bigint[], bigint[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_reorder_plan(text)
+REVOKE EXECUTE ON FUNCTION outbox_reorder_plan(text) FROM PUBLIC;
+
+--- grant SELECT on outbox_reordered
+GRANT SELECT ON outbox_reordered TO PUBLIC;
 
 --- revoke EXECUTE on outbox_repair(bigint, bigint, jsonb, text, text, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_repair(bigint, bigint, jsonb, text, text, boolean) FROM PUBLIC;

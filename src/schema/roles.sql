@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 51 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 52 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -20,7 +20,8 @@ BEGIN
                       outbox_reconciliation, outbox_topic, outbox_received_horizon, outbox_cause,
                       outbox_received_cause, outbox_position, outbox_gap, outbox_received_alias,
                       outbox_discard, outbox_subscription, outbox_direct_consumer, outbox_direct_route, outbox_debt,
-                      outbox_repeat, outbox_unhandled, outbox_purge_bound, outbox_watermark, outbox_schedule
+                      outbox_repeat, outbox_unhandled, outbox_purge_bound, outbox_watermark, outbox_schedule,
+                      outbox_reordered
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -141,8 +142,8 @@ GRANT SELECT ON outbox_direct_consumer, outbox_direct_route, outbox_debt
 GRANT UPDATE (inbox_source, trouble, turn_of, turn_until) ON outbox_direct_consumer TO outbox_dispatcher;
 GRANT UPDATE (owed_at), DELETE ON outbox_debt TO outbox_dispatcher, outbox_operator;
 
--- Any login that reads the tables needs this one too.
-GRANT SELECT ON outbox_purge_bound TO PUBLIC;
+-- Any login that reads the tables needs these too.
+GRANT SELECT ON outbox_purge_bound, outbox_reordered TO PUBLIC;
 
 -- Responders are readers who can also retry and hold. A done message needs `done_at`, so without that
 -- column they cannot skip one, even in SQL. The role is optional, because an owner without CREATEROLE
@@ -163,7 +164,7 @@ BEGIN
                 'to create it as a member of outbox_reader, and run this again';
             RETURN;
     END;
-    IF (SELECT max(version) FROM outbox_migrations) <= 51 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 52 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_hold, outbox_replaced FROM outbox_responder;
     END IF;
     GRANT UPDATE (status, available_at, attempts, parked, died_at) ON outbox TO outbox_responder;
@@ -191,10 +192,10 @@ REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_deb
     outbox_advance_ids, outbox_advance_positions, outbox_aggregate_is_owed, outbox_append_copy,
     outbox_apply, outbox_apply_admits_late, outbox_apply_again, outbox_apply_check_predecessor,
     outbox_apply_check_wrapper, outbox_apply_duplicate, outbox_apply_lock, outbox_apply_lost_source,
-    outbox_apply_reject, outbox_apply_reject_key, outbox_apply_wait, outbox_approve_watermark,
-    outbox_audit_advance_ids, outbox_audit_is_kept, outbox_await_restore, outbox_backfilled_from,
-    outbox_check_reader, outbox_classify, outbox_classify_by_age, outbox_classify_by_body,
-    outbox_classify_by_id, outbox_classify_by_order, outbox_classify_kafka,
+    outbox_apply_moved, outbox_apply_reject, outbox_apply_reject_key, outbox_apply_wait,
+    outbox_approve_watermark, outbox_audit_advance_ids, outbox_audit_is_kept, outbox_await_restore,
+    outbox_backfilled_from, outbox_check_reader, outbox_classify, outbox_classify_by_age,
+    outbox_classify_by_body, outbox_classify_by_id, outbox_classify_by_order, outbox_classify_kafka,
     outbox_classify_ordinary, outbox_classify_replay, outbox_compare, outbox_compare_done,
     outbox_compat_incoming, outbox_compat_verdict, outbox_complete_rename, outbox_delete_replaced,
     outbox_effects, outbox_end_catch_up, outbox_enqueue_or_gate, outbox_erase, outbox_fall_behind,
@@ -212,14 +213,15 @@ REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_deb
     outbox_receive_sources, outbox_receive_unhandled_event, outbox_receive_verdict,
     outbox_record_cause, outbox_record_failure, outbox_record_purge, outbox_record_reconciliation,
     outbox_record_routes, outbox_recover, outbox_refusal, outbox_refused_gates,
-    outbox_remove_consumer, outbox_rename_consumer, outbox_reopen, outbox_repair, outbox_repaired,
-    outbox_require_apply, outbox_require_apply_for, outbox_requires_apply, outbox_resend_copy,
-    outbox_resend_obstacle, outbox_route_reaches, outbox_save_schedule, outbox_schedule_key,
-    outbox_server_key, outbox_statement_sees_record, outbox_store, outbox_store_admit,
-    outbox_store_alias, outbox_store_discards, outbox_store_event, outbox_store_gate,
-    outbox_store_insert, outbox_store_lock, outbox_store_lock_ids, outbox_store_records,
-    outbox_store_repeat, outbox_suspend_consumer, outbox_test_request, outbox_truncate,
-    outbox_unapplied, outbox_unhandled_among, outbox_unordered, outbox_unskip,
+    outbox_remove_consumer, outbox_rename_consumer, outbox_reopen, outbox_reorder,
+    outbox_reorder_move, outbox_reorder_obstacle, outbox_reorder_plan, outbox_repair,
+    outbox_repaired, outbox_require_apply, outbox_require_apply_for, outbox_requires_apply,
+    outbox_resend_copy, outbox_resend_obstacle, outbox_route_reaches, outbox_save_schedule,
+    outbox_schedule_key, outbox_server_key, outbox_statement_sees_record, outbox_store,
+    outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_event,
+    outbox_store_gate, outbox_store_insert, outbox_store_lock, outbox_store_lock_ids,
+    outbox_store_records, outbox_store_repeat, outbox_suspend_consumer, outbox_test_request,
+    outbox_truncate, outbox_unapplied, outbox_unhandled_among, outbox_unordered, outbox_unskip,
     outbox_unskip_obstacle, outbox_wake, outbox_with_cause, outbox_write_watermark FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox_accept_server, outbox_apply_lock, outbox_await_restore,
@@ -232,10 +234,10 @@ GRANT EXECUTE ON FUNCTION outbox_accept_server, outbox_apply_lock, outbox_await_
 GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_apply_again,
     outbox_apply_lock, outbox_effects, outbox_erase, outbox_lease_schedule, outbox_list_debts,
     outbox_owe, outbox_owed, outbox_raise_ids, outbox_record_reconciliation, outbox_recover,
-    outbox_refused_gates, outbox_remove_consumer, outbox_rename_consumer, outbox_repair,
-    outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle, outbox_save_schedule,
-    outbox_unapplied, outbox_unhandled_among, outbox_unskip, outbox_unskip_obstacle,
-    outbox_with_cause TO outbox_operator;
+    outbox_refused_gates, outbox_remove_consumer, outbox_rename_consumer, outbox_reorder,
+    outbox_repair, outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle,
+    outbox_save_schedule, outbox_unapplied, outbox_unhandled_among, outbox_unskip,
+    outbox_unskip_obstacle, outbox_with_cause TO outbox_operator;
 GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_effects, outbox_lease_schedule, outbox_owed,
     outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply, outbox_save_schedule,
     outbox_unapplied, outbox_unhandled_among, outbox_unskip_obstacle TO outbox_reader;
