@@ -22,6 +22,9 @@ pub(crate) const TEXT_BODY: &str = "text";
 /// The reserved header that tells a handler's publisher how often an operator has retried or
 /// replaced the message. It is never stored.
 pub(crate) const REVISION_HEADER: &str = "outbox:revision";
+/// The reserved header with the id in a message's idempotency key, if `outbox reorder` has given the
+/// message another one since. It is never stored.
+const FORMER_ID_HEADER: &str = "outbox:former-id";
 /// The attribute by which a resend tells an inbox where the message's aggregate has moved since.
 #[cfg(feature = "dispatcher")]
 pub(crate) const MOVED_TO_HEADER: &str = "outbox-moved-to";
@@ -179,9 +182,10 @@ impl Message {
         self
     }
 
-    /// Sets or removes the revision header. A stored one is the producer's, and is not trusted.
+    /// Sets or removes the headers of the idempotency key. Stored ones are the producer's, and are not trusted.
     #[cfg(feature = "dispatcher")]
-    pub(crate) fn set_revision(&mut self, revision: Option<i64>) {
+    pub(crate) fn set_key(&mut self, former_id: Option<MessageId>, revision: Option<i64>) {
+        self.set_header(FORMER_ID_HEADER, former_id.map(|id| id.to_string()).as_deref());
         self.set_header(REVISION_HEADER, revision.map(|revision| revision.to_string()).as_deref());
     }
 
@@ -201,12 +205,17 @@ impl Message {
     }
 
     /// The key by which a handler recognizes a repeated request: `SOURCE-ID`, followed by `-rN` once
-    /// an operator has retried or replaced the message N times.
+    /// an operator has retried or replaced the message N times. A message that `outbox reorder` has moved
+    /// keeps the key that it had, until its next retry or replacement.
     #[must_use]
     pub fn idempotency_key(&self, source: &str) -> String {
-        match self.headers().unwrap_or_default().into_iter().find(|(name, _)| name == REVISION_HEADER) {
-            Some((_, revision)) => format!("{source}-{}-r{revision}", self.id),
-            None => format!("{source}-{}", self.id),
+        let headers = self.headers().unwrap_or_default();
+        let header = |wanted: &str| headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value);
+
+        let id = header(FORMER_ID_HEADER).and_then(|id| id.parse().ok()).unwrap_or(self.id);
+        match header(REVISION_HEADER) {
+            Some(revision) => format!("{source}-{id}-r{revision}"),
+            None => format!("{source}-{id}"),
         }
     }
 

@@ -23,6 +23,8 @@ pub mod moves;
 mod obstacle;
 pub(crate) mod overrides;
 pub(crate) mod recover;
+#[cfg(feature = "cli")]
+pub(crate) mod reorder;
 pub(crate) mod repair;
 pub(crate) mod resolution;
 #[cfg(feature = "cli")]

@@ -21,6 +21,7 @@ pub(super) mod moves;
 pub(super) mod purge;
 pub(super) mod reconcile;
 pub(super) mod recover;
+pub(super) mod reorder;
 pub(super) mod repartition;
 pub(super) mod replace;
 pub(super) mod resend;

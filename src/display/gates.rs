@@ -73,8 +73,13 @@ fn steps_to_decide(id: MessageId, kinds: &[GateKind], shows_payload: bool) -> St
     } else {
         format!(" or `outbox retry row:{id} --dry-run`")
     };
+    let reorder = if kinds.contains(&GateKind::LateArrival) {
+        "with the operator role, see whether the order can be restored: `outbox reorder --dry-run`\n"
+    } else {
+        ""
+    };
     format!(
-        "{look}once you have decided, preview it with `outbox skip row:{id} --reason=dismissed --dry-run`{retry}, \
+        "{look}{reorder}once you have decided, preview it with `outbox skip row:{id} --reason=dismissed --dry-run`{retry}, \
          and then repeat that without --dry-run"
     )
 }

@@ -36,7 +36,7 @@ impl MessageRef {
     #[cfg(feature = "console")]
     pub(crate) async fn search(text: &str, store: &Store, is_inbox: bool) -> Result<Vec<MessageId>, StoreError> {
         let (row, source, id) = match Self::parse(text) {
-            Ok(Self::Row(id)) => return Ok(vec![id]),
+            Ok(Self::Row(id)) => return Ok(vec![inbox::current_id(store, id).await?]),
             Ok(Self::Number(id)) => (Some(id), None, bare(text).trim_start_matches(['#', '\'']).to_owned()),
             Ok(Self::Producer { source, id }) => (None, source, id),
             Err(_) => (None, None, bare(text).to_owned()),
@@ -52,19 +52,23 @@ impl MessageRef {
     /// Whether this outbox or inbox has the message. A number counts as a row id.
     pub(crate) async fn is_in(&self, store: &Store) -> Result<bool, StoreError> {
         match self {
-            Self::Number(id) | Self::Row(id) => Ok(inspect::show(store, *id).await?.is_some()),
+            Self::Number(id) | Self::Row(id) => {
+                let id = inbox::current_id(store, *id).await?;
+                Ok(inspect::show(store, id).await?.is_some())
+            }
             Self::Producer { source, id } => Ok(!inbox::find_received(store, source.as_deref(), id).await?.is_empty()),
         }
     }
 
-    /// The row id. Fails if more than one message could be meant.
+    /// The row id, which `outbox reorder` may have changed. Fails if more than one message could be meant.
     pub(crate) async fn resolve(&self, store: &Store) -> anyhow::Result<MessageId> {
         match self {
-            Self::Row(id) => Ok(*id),
+            Self::Row(id) => Ok(inbox::current_id(store, *id).await?),
             Self::Number(id) if !inbox::is_inbox(store).await? => Ok(*id),
             Self::Number(id) => {
                 let found = inbox::find_received(store, None, &id.to_string()).await?;
-                let Some(other) = found.iter().find(|receipt| receipt.message_id != *id) else { return Ok(*id) };
+                let row = inbox::current_id(store, *id).await?;
+                let Some(other) = found.iter().find(|receipt| receipt.message_id != row) else { return Ok(row) };
                 bail!(
                     "{id} is a producer's id in this inbox: write {} for that message, or row:{id} for a row id",
                     identity(other)

@@ -80,8 +80,9 @@ const LATE_ARRIVAL: Guidance = Guidance {
     code: "LateArrival",
     guards_promise: true,
     meaning: "The message arrived after a later message of its aggregate.",
-    check: "Decide whether the order matters. An amount can be added late, but an old address must not replace \
-            a new one.",
+    check: "If no later message has taken effect, restore the order with the command `reorder`, which needs the \
+            operator role. Otherwise decide whether the order matters. An amount can be added late, but an old \
+            address must not replace a new one.",
     retry: "A retry applies the message out of order, so it can overwrite newer state.",
     replace: "A replacement is applied out of order, so it can overwrite newer state.",
     skip: "A skip never applies the message, so its effect is lost unless a later message has superseded it.",

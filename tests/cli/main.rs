@@ -39,6 +39,7 @@ mod queues;
 mod readme;
 mod recover;
 mod recovery;
+mod reorder;
 mod responder;
 mod risks;
 mod roles;

@@ -37,7 +37,9 @@ fn follow_all_advice(inbox: &Inbox) -> Vec<String> {
             words.push("--yes");
         }
         let ran = Outbox::on(&inbox.database).run(&words);
-        assert_eq!(ran.code, 0, "{command}: {ran}");
+        // These late messages are behind one that was applied.
+        let is_refused = words.contains(&"reorder");
+        assert_eq!(ran.code, i32::from(is_refused), "{command}: {ran}");
         for found in suggested(&ran.stdout) {
             if !commands.contains(&found) {
                 commands.push(found);

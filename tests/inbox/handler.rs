@@ -20,6 +20,8 @@ use crate::fixture::{Inbox, ours};
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Act {
     Book,
+    /// Responds with this status until the previous id is booked. An id that ends in 1 needs none.
+    BookAfterPrevious(u16),
     /// Responds 200 without touching the database.
     SignInPage,
     /// Commits only the record, and responds with this status. 422 is marked permanent.
@@ -40,7 +42,8 @@ struct State {
     script: Vec<(i64, Act)>,
     /// Overrides the script.
     always: Option<Act>,
-    requests: Vec<i64>,
+    /// The producer's id and the idempotency key.
+    requests: Vec<(i64, String)>,
     open: Vec<Transaction<'static, Postgres>>,
 }
 
@@ -86,7 +89,13 @@ impl Ledger {
     }
 
     pub(crate) fn requests(&self) -> Vec<i64> {
-        self.state.lock().unwrap().requests.clone()
+        self.state.lock().unwrap().requests.iter().map(|(id, _)| *id).collect()
+    }
+
+    /// The idempotency key of each request for this producer's id.
+    pub(crate) fn keys_of(&self, wanted: i64) -> Vec<String> {
+        let state = self.state.lock().unwrap();
+        state.requests.iter().filter(|(id, _)| *id == wanted).map(|(_, key)| key.clone()).collect()
     }
 
     /// Waits for a transaction that the handler has left open.
@@ -131,14 +140,17 @@ async fn handle(pool: PgPool, state: Arc<Mutex<State>>, event: Value) -> sqlx::R
     let id = event["data"].as_i64().unwrap();
     let act = {
         let mut state = state.lock().unwrap();
-        state.requests.push(id);
+        state.requests.push((id, event["idempotencykey"].as_str().unwrap().to_owned()));
         let scripted = state.script.extract_if(.., |step| step.0 == id).next();
         state.always.or(scripted.map(|step| step.1)).unwrap_or(Act::Book)
     };
     let status = match act {
         Act::SignInPage => return Ok("<h1>Sign in</h1>".into_response()),
         Act::Fail(status) => return Ok(respond(status)),
-        Act::Book | Act::Hang => 204,
+        Act::BookAfterPrevious(status) if id % 10 != 1 && !is_booked(&pool, id - 1).await? => {
+            return Ok(respond(status));
+        }
+        Act::Book | Act::BookAfterPrevious(_) | Act::Hang => 204,
         Act::RecordAndFail(status) | Act::BookAndFail(status) | Act::RespondFirst(status) => status,
     };
     let mut tx = pool.begin().await?;
@@ -159,6 +171,10 @@ async fn handle(pool: PgPool, state: Arc<Mutex<State>>, event: Value) -> sqlx::R
         tokio::time::sleep(Duration::from_hours(1)).await;
     }
     Ok(respond(status))
+}
+
+async fn is_booked(pool: &PgPool, id: i64) -> sqlx::Result<bool> {
+    sqlx::query_scalar("SELECT EXISTS (SELECT FROM public.entry WHERE id = $1)").bind(id).fetch_one(pool).await
 }
 
 /// 1409 is a marked deferral, and 1503 a 503 with `Retry-After`.

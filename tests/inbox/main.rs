@@ -36,6 +36,7 @@ mod process;
 mod properties;
 mod purge_bound;
 mod receiver;
+mod reorder;
 mod repairs;
 mod replays;
 mod required;

@@ -226,6 +226,7 @@ fn story<'a>(row: &Row, answers: impl Iterator<Item = &'a Answered>, unrouted: &
             "replace" => "replaced",
             "erase" => "erased",
             "reschedule" => "made due",
+            "reorder" => "reordered",
             "reapply" => "released to be applied again",
             other => other,
         };

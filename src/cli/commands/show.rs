@@ -25,6 +25,7 @@ use crate::operator::resolution::{AnswerError, Replaced};
 use crate::operator::unskip;
 use crate::options::database::DatabaseArgs;
 use crate::resend::records::Resent;
+use crate::store::{Store, StoreError};
 use crate::system::{Part, System};
 use crate::{display, inbox, inspect, operator, resend};
 
@@ -161,9 +162,7 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
         _ => None,
     };
 
-    let mut history =
-        inspect::audit(&store, AuditFilter { message: Some(id), ..AuditFilter::default() }, ENTRIES).await?;
-    history.reverse();
+    let history = audit_entries(&store, id).await?;
     let resends = resend::resent(&store, &[id]).await?;
     let failures = inspect::failures(&store, id).await?;
     let kinds = inspect::gate_kinds(&store, &[id]).await?;
@@ -234,6 +233,20 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
             links.text()
         )
     })
+}
+
+/// Oldest first. Those from before `outbox reorder` moved the message are under its former ids.
+async fn audit_entries(store: &Store, id: MessageId) -> Result<Vec<Answered>, StoreError> {
+    let mut entries = Vec::new();
+    let mut next = Some(id);
+    while let Some(id) = next {
+        let of_id = inspect::audit(store, AuditFilter { message: Some(id), ..AuditFilter::default() }, ENTRIES).await?;
+        let moves = of_id.iter().filter(|entry| entry.action == "reorder");
+        next = moves.filter_map(|entry| entry.before["id"].as_i64()).find(|former_id| *former_id < id);
+        entries.extend(of_id);
+    }
+    entries.reverse();
+    Ok(entries)
 }
 
 /// Why a message has no row.
@@ -307,7 +320,7 @@ fn story(row: &Row, history: &[Answered], replaced: &[Replaced], resends: &[Rese
                 was += &text.as_ref().map_or_else(String::new, |text| format!(", {what} {}", text::excerpt(text)));
             }
         }
-        for name in ["aggregate_type", "aggregate_id", "event_type"] {
+        for name in ["id", "aggregate_type", "aggregate_id", "event_type"] {
             if answered.before[name] != answered.after[name] {
                 was += &one_line(&format!(", {name} {}", answered.before[name]));
             }

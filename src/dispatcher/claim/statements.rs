@@ -172,9 +172,11 @@ async fn complete(
         .await
         .map_err(failed("read revisions"))?;
     session.keep(connection);
-    let revisions: HashMap<_, _> = rows.into_iter().map(|row| (row.id, row.revision)).collect();
+
+    let keys: HashMap<_, _> = rows.into_iter().map(|row| (row.id, (row.former_id, row.revision))).collect();
     for message in recorded {
-        message.set_revision(revisions.get(&message.id).copied());
+        let (former_id, revision) = keys.get(&message.id).copied().unwrap_or_default();
+        message.set_key(former_id, (revision > 0).then_some(revision));
     }
     Ok(messages)
 }

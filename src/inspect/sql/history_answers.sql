@@ -7,17 +7,23 @@ SELECT answered.id AS "id!",
        answered.login,
        answered.action AS "action!",
        answered.kind AS "kind!",
-       answered.name AS "name!",
+       message.id AS "name!",
        answered.aggregate_id,
        answered.reason,
        answered.before AS "before!",
        answered.after AS "after!"
 FROM unnest($1::text[]) AS message (id)
+-- The entries from before `outbox reorder` moved a message have its former ids.
+CROSS JOIN LATERAL (
+    SELECT message.id
+    UNION ALL
+    (SELECT r.former_id::text FROM outbox_reordered AS r WHERE r.message_id = message.id::bigint LIMIT 100)
+) AS audited (name)
 CROSS JOIN LATERAL (
     SELECT a.id, a.answered_at, a.answered_by, a.login, a.action, a.kind, a.name, a.aggregate_id, a.reason, a.before, a.after
     FROM outbox_audit AS a
     WHERE a.kind = 'message'
-      AND a.name = message.id
+      AND a.name = audited.name
     ORDER BY a.kind DESC, a.name DESC, a.id DESC
     LIMIT 100) AS answered
 ORDER BY answered.id

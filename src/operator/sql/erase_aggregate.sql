@@ -26,6 +26,7 @@ CROSS JOIN LATERAL (
          SELECT CASE WHEN a.name ~ '^[0-9]{1,18}$' THEN a.name::bigint END AS id) AS entry
      WHERE a.aggregate_id BETWEEN s.first AND s.last AND a.kind = 'message' AND entry.id IS NOT NULL
        AND (SELECT o.id FROM outbox AS o WHERE o.id = entry.id) IS NULL
+       AND (SELECT r.message_id FROM outbox_reordered AS r WHERE r.former_id = entry.id) IS NULL
      ORDER BY a.aggregate_id, a.id)
     UNION ALL
     (SELECT $1::text, r.message_id, true

@@ -289,10 +289,13 @@ fn late_advice(report: &RepairReport, inbox: &Locator) -> Option<String> {
     let key = LATE_CAUSE;
     report.backfills.iter().any(|route| route.late > 0).then(|| {
         format!(
-            "late: look at them first, since no later check notices a wrong decision.\n  \
+            "late: restore their order, with the operator role. It refuses if a later message has taken effect:\n    \
+             {}\n  \
+             Look at those that it refuses, since no later check notices a wrong decision.\n  \
              If their order does not matter, as for an amount that is added, admit them:\n    {}\n  \
              If later messages have superseded them, as for an old address, dismiss them:\n    {}\n  \
              To decide on some of them, add --event-type or --aggregate.",
+            inbox.command("reorder --reason TEXT"),
             inbox.command(&format!("retry --cause {key} --dead --include-blocked --reason TEXT")),
             inbox.command(&format!("skip --cause {key} --dead --include-blocked --reason TEXT"))
         )

@@ -171,10 +171,15 @@ fn remedies(totals: &Totals, is_inbox: bool, consumer: &Locator) -> Vec<String> 
         consumer.command("verify")
     );
     let overtaken = format!("overtaken: {} will arrive behind a later one.\n  {resolve}", messages(totals.overtaken));
+    let reorder = format!(
+        "late: with the operator role, {} restores the order where no later message has taken effect.",
+        consumer.command("reorder --reason TEXT")
+    );
     let blocked = format!("late or gated: these wait for an operator.\n  {resolve}");
 
     let remedies = [
         (totals.overtaken, overtaken.as_str()),
+        (if is_inbox { totals.late } else { 0 }, &reorder),
         (totals.late + totals.gated, &blocked),
         (
             totals.unknown,
