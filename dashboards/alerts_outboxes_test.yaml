@@ -540,6 +540,28 @@ tests:
           - {labels: '{alertname="OutboxSourceShared", severity="ticket", namespace="eu", outbox="shard-2", source="s1"}', value: 1}
           - {labels: '{alertname="OutboxSourceShared", severity="ticket", namespace="staging", outbox="shard-1", source="s1"}', value: 1}
 
+  - name: the working provider of one outbox hides no other's
+    interval: 30s
+    input_series:
+      # The failing outbox.
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="handler:order.Charge", result="failed"}', values: '0+1x16'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="handler:order.Ship", result="published"}', values: '0+9x16'}
+      - {series: 'outbox_bottleneck_ratio{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="handler:order.Ship", bottleneck="handler"}', values: '1x16'}
+      # Its neighbour.
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="handler:order.Charge", result="published"}', values: '0+9x16'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="handler:order.Ship", result="published"}', values: '0+9x16'}
+      - {series: 'outbox_bottleneck_ratio{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="handler:order.Ship", bottleneck="handler"}', values: '0x16'}
+      # Its namesake in another namespace.
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="handler:order.Charge", result="published"}', values: '0+9x16'}
+      - {series: 'outbox_publish_duration_seconds_count{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="handler:order.Ship", result="published"}', values: '0+9x16'}
+      - {series: 'outbox_bottleneck_ratio{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="handler:order.Ship", bottleneck="handler"}', values: '0x16'}
+    promql_expr_test:
+      - expr: count without (alertstate) (ALERTS{alertstate="firing", queue=~"handler:.+"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxCallsFailing", severity="ticket", namespace="prod", outbox="shard-1", queue="handler:order.Charge"}', value: 1}
+          - {labels: '{alertname="OutboxCallsAtLimit", severity="ticket", namespace="prod", outbox="shard-1", queue="handler:order.Ship"}', value: 1}
+
   - name: reconciliations are told apart by outbox and consumer
     interval: 30s
     input_series:
