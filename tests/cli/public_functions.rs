@@ -108,6 +108,10 @@ async fn an_anonymous_caller_can_neither_read_nor_write_through_them() {
     for (postgres, _) in Postgres::all() {
         let mut api = DataApi::on(Database::on(postgres).await).await;
         seed(&api.logins.database().store().await, &[("a", "e")]).await;
+        // Without a record, `outbox_unpurgeable` has nothing to look up.
+        let record = "INSERT INTO outbox_received (message_id, source, producer_id, aggregate_id)
+                      VALUES (1, 'shop', '1', 'a')";
+        api.logins.execute(record).await;
 
         for (name, arguments) in REFUSING {
             assert_eq!(api.request(&format!("SELECT {name}({arguments})")).await, refused(), "{name}");
