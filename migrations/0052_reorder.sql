@@ -395,6 +395,9 @@ BEGIN
                                    'last_error', was.last_error, 'died_at', was.died_at),
                 jsonb_build_object('id', new_id, 'status', new_status));
     END LOOP;
+
+    -- A late message that was retried has been parked behind its successor, and may now be the head.
+    UPDATE outbox AS o SET parked = false, available_at = now() WHERE o.id = ANY (late) AND o.parked;
 END
 $$;
 

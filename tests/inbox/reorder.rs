@@ -217,6 +217,17 @@ async fn a_skipped_successor_is_no_obstacle() {
 }
 
 #[tokio::test]
+async fn a_late_message_that_was_parked_after_a_retry_is_due_again() {
+    let inbox = having(&[2, 1]).await;
+    inbox.ok("retry shop/1");
+    inbox.sql("UPDATE outbox SET parked = true WHERE id = (SELECT max(id) FROM outbox)").await;
+
+    inbox.ok(REORDER);
+
+    assert_eq!(count(&inbox, "outbox WHERE NOT parked AND available_at <= now()").await, 2);
+}
+
+#[tokio::test]
 async fn parked_successors_are_due_again() {
     let inbox = having(&[2, 3, 1]).await;
     inbox.sql("UPDATE outbox SET parked = true, available_at = now() + interval '1h' WHERE status = 'pending'").await;

@@ -161,7 +161,7 @@ BEGIN
         (49, 'named leases', '3e5b1aa39cc31ecd29c7641f24203afeca1b8918ad74b1d7a4b841ae58dcb212a58cb4b6511ffe0865547604f5e0877a'),
         (50, 'schedules', '03bf5900308bc58413bc43ae83581a262ab976413426b0998bd53823f128408e0b879b7c9aae5db627ac4a37025390e5'),
         (51, 'public functions', '5a56c3f7d2e38023f339ca1bcf0f52787fc8aceff3ede2482ff39d6165be3e5f38c2353a408e3a044f8798745b7a3bdb'),
-        (52, 'reorder', 'b9f5f9d13152dfd8b0e5a925ca778bbde473af0dd7393dff017508c19d6eecd5cf27484042dc549c710a66e296541da1')
+        (52, 'reorder', '328a978c275ec8191f9e823bb0d0bc177ee6b5bfff78ff4a1ddec42dc67cfb681da3c407ab53826d8925cc66d4a3d204')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -12754,7 +12754,7 @@ END
 $$;
 $outbox_sql$),
 
-(52, 'reorder', 'b9f5f9d13152dfd8b0e5a925ca778bbde473af0dd7393dff017508c19d6eecd5cf27484042dc549c710a66e296541da1',
+(52, 'reorder', '328a978c275ec8191f9e823bb0d0bc177ee6b5bfff78ff4a1ddec42dc67cfb681da3c407ab53826d8925cc66d4a3d204',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 52;',
 $outbox_sql$-- Adds `outbox reorder`, which puts an inbox's late messages before their successors. It rewrites no table.
 
@@ -13153,6 +13153,9 @@ BEGIN
                                    'last_error', was.last_error, 'died_at', was.died_at),
                 jsonb_build_object('id', new_id, 'status', new_status));
     END LOOP;
+
+    -- A late message that was retried has been parked behind its successor, and may now be the head.
+    UPDATE outbox AS o SET parked = false, available_at = now() WHERE o.id = ANY (late) AND o.parked;
 END
 $$;
 
