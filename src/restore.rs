@@ -285,6 +285,8 @@ impl Restore {
             notes: self.backfills.iter().flat_map(decisions::left_out).collect(),
             ..Report::default()
         };
+        let once_discarded = |backfill: &Backfill| decisions::once_discarded(&backfill.link, &backfill.comparison);
+        report.notes.extend(self.backfills.iter().filter_map(once_discarded));
 
         for (index, local) in self.locals.iter().enumerate() {
             let mut open = local.decisions().await?;

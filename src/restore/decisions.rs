@@ -269,12 +269,18 @@ pub(super) fn only_reported(link: &Link) -> Option<String> {
 /// Both choices for the messages that an inbox discarded before it took their type.
 pub(super) fn once_discarded(link: &Link, Comparison { once_discarded, .. }: &Comparison) -> Option<String> {
     let count: u64 = once_discarded.values().sum();
+    let way_out = if link.is_repair {
+        let acknowledge = link.consumer_locator.command("acknowledge --event-type=NAME --reason TEXT");
+        format!("run {acknowledge} for each type that is not acknowledged yet, and repair with --reported")
+    } else {
+        let (since, place) = (link.syntax.key("since"), link.syntax.place());
+        format!("add {since} to {place}, which leaves out the older messages of every type")
+    };
+
     let text = format!(
         "{count} of the missing messages are from a time when the inbox discarded their type ({}). If it needs them, \
-         let this repair store them. If not, run {} for each type, and repair with --reported, which then leaves \
-         them out",
+         let this repair store them. If not, {way_out}",
         listed(once_discarded.keys()),
-        link.consumer_locator.command("acknowledge --event-type=NAME --reason TEXT")
     );
     (count > 0).then(|| format!("{}: {text}", link.subject))
 }

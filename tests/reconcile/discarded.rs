@@ -83,6 +83,18 @@ async fn the_plan_names_both_choices() {
 }
 
 #[tokio::test]
+async fn the_plan_of_a_restore_names_them_too() {
+    let pair = acknowledged_and_taken().await;
+
+    let plan = pair.run("restore --dry-run --json --producer shop,url-env=CONSUMER_DATABASE_URL,schema=public");
+
+    assert!(
+        plan.stdout.contains("(Viewed). If it needs them, let this repair store them. If not, add `since=`"),
+        "{plan}"
+    );
+}
+
+#[tokio::test]
 async fn a_later_loss_of_an_acknowledged_type_is_reported_and_repaired_without_the_discarded_message() {
     let pair = acknowledged_and_taken().await;
     send_viewed(&pair, 3).await;
