@@ -269,6 +269,15 @@ async fn check_warns_of_a_queue_that_nothing_feeds_and_still_passes() {
 }
 
 #[tokio::test]
+async fn reconcile_says_why_an_inbox_has_nothing_to_be_compared_with() {
+    let file = TempFile::new(with_mail(&Queue::fifo().await, ""));
+
+    let ran = Outbox::new().run(&["reconcile", "--service=mail", "--config", file.path()]);
+
+    assert!(ran.stderr.contains(UNFED), "{ran}");
+}
+
+#[tokio::test]
 async fn a_topic_feeds_one_queue_of_each_inbox_that_is_subscribed_to_it() {
     const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000:orders.fifo";
     let (app, first, second) = tokio::join!(App::new(), Queue::fifo(), Queue::fifo());

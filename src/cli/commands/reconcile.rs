@@ -106,6 +106,8 @@ pub(crate) async fn execute(args: ReconcileArgs, system: &System, output: Output
         )
         .into());
     }
+    Host::Program.warn_of(&reconciling::unfed_queues(system));
+
     let scope = Scope {
         source: args.source,
         consumer: args.consumer,
@@ -139,7 +141,6 @@ pub(crate) async fn execute(args: ReconcileArgs, system: &System, output: Output
         vec![Job::new(&system.database, &consumer, with_age(scope, older_than)?, args.aggregate, output)?]
     };
     if let Some(interval) = args.every {
-        Host::Program.warn_of(&reconciling::unfed_queues(system));
         return schedule::serve(jobs, interval, args.short_every, args.listen).await;
     }
 
