@@ -8,7 +8,7 @@ use ordered_outbox::NewMessage;
 use ordered_outbox::service::{Event, EventType, FailureKind, Functions, HandlerError, Outbox, Service, Tx};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{PgPool, PgTransaction};
-use test_support::eventually;
+use test_support::{eventually, program};
 use tokio::sync::watch;
 
 use crate::fixture::{App, BILLED, STEP, assert_has, book, message, start, without_timeouts};
@@ -36,6 +36,10 @@ impl Provider {
 
         match event.payload.as_str() {
             "count" => Ok(sqlx::query_scalar("SELECT count(*)::text FROM entries").fetch_one(&self.pool).await?),
+            "after a step" => {
+                let step = sqlx::query("SELECT FROM entries").fetch_optional(&self.pool).await?;
+                step.map(|_| "charge".to_owned()).ok_or_else(|| anyhow::anyhow!("rejected"))
+            }
             "panic" => panic!("a bug"),
             error @ ("down" | "failing" | "rejected" | "hang and be rejected") => anyhow::bail!("{error}"),
             payload => Ok(payload.to_owned()),
@@ -412,6 +416,30 @@ async fn the_status_names_the_type_that_is_deferred_and_the_one_at_its_limit() {
     .await;
 
     provider.respond();
+    running.stop().await;
+}
+
+// P10
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_that_failed_for_lack_of_a_lost_event_succeeds_once_the_order_is_restored() {
+    let app = App::new().await;
+    let provider = Provider::new(&app.pool);
+    app.steps(&["step"]).await;
+    app.sql("UPDATE outbox SET status = 'done', done_at = now(), queue = 'ledger'").await;
+    app.enqueue([message(CHARGE, "after a step"), message(STEP, "behind")]).await;
+
+    let service = behind_inbox(&app.pool, provider.functions());
+    service.migrate().await.unwrap();
+    let running = start(service).await;
+    app.reaches("ledger", &["dead", "pending"]).await;
+
+    let repair = "reconcile --consumer-schema=ledger --repair --aggregate-type=order --reason=lost --yes";
+    let program = program::Outbox::on(&app.database).env("CONSUMER_DATABASE_URL", app.database.url());
+    assert_has(&program.run(&repair.split(' ').collect::<Vec<_>>()), " reorder --reason TEXT");
+    assert_has(&app.run("reorder --schema=ledger --reason=lost --yes"), "exit 0");
+
+    has_entries(&app, &["step", "charge", "behind"]).await;
+    assert_eq!(provider.calls(), 2);
     running.stop().await;
 }
 

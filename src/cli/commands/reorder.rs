@@ -100,7 +100,9 @@ fn tried(reordered: &[Reordered]) -> Option<String> {
 
 fn text(Report { reordered, refused }: &Report, dry_run: bool) -> String {
     if reordered.is_empty() && refused.is_empty() {
-        return "no late message waits, so nothing was reordered".to_owned();
+        return "found no late message, so nothing was reordered. If one is still missing, repair the inbox first; \
+                if you gave --aggregate, check its spelling"
+            .to_owned();
     }
 
     let would_be = if dry_run { "would be " } else { "" };

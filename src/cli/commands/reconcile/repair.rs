@@ -269,7 +269,7 @@ fn route_plan(RepairedRoute { backfill, overtaken, differences, .. }: &RepairedR
     }
     if *overtaken > 0 {
         lines.push(format!(
-            "overtaken: {} will arrive late. Each blocks its aggregate until you admit or dismiss it.",
+            "overtaken: {} will arrive late. Each blocks its aggregate until you reorder, admit or dismiss it.",
             messages(*overtaken)
         ));
     }
