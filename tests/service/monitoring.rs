@@ -138,7 +138,7 @@ async fn a_monitor_reports_its_second_dispatcher() {
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(monitor.serve(listener));
     eventually("the probe names it", || async {
-        ask(&address, "GET /readyz HTTP/1.0\r\n\r\n").await.body == "dispatcher 2: stopping\n"
+        ask(&address, "GET /readyz HTTP/1.0\r\n\r\n").await.body == "dispatcher 2: starting\n"
     })
     .await;
 }

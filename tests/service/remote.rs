@@ -433,7 +433,7 @@ async fn a_call_that_failed_for_lack_of_a_lost_event_succeeds_once_the_order_is_
     let running = start(service).await;
     app.reaches("ledger", &["dead", "pending"]).await;
 
-    let repair = "reconcile --consumer-schema=ledger --repair --aggregate-type=order --reason=lost --yes";
+    let repair = "reconcile --consumer-schema=ledger --repair --aggregate-type=order --since=1h --reason=lost --yes";
     let program = program::Outbox::on(&app.database).env("CONSUMER_DATABASE_URL", app.database.url());
     assert_has(&program.run(&repair.split(' ').collect::<Vec<_>>()), " reorder --reason TEXT");
     assert_has(&app.run("reorder --schema=ledger --reason=lost --yes"), "exit 0");
