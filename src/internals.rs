@@ -97,7 +97,7 @@ pub async fn extend_in(
     request: &ClaimRequest,
     lanes: &[Extension],
 ) -> Result<Vec<Message>, StoreError> {
-    statements::extend(session, request, lanes, &ClaimOptions::default()).await
+    statements::extend(session, request, &request.owner, lanes, &ClaimOptions::default()).await
 }
 
 /// Writes verdicts.

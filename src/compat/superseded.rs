@@ -116,7 +116,7 @@ impl Session {
     }
 
     pub async fn extend(&mut self, request: &ClaimRequest, lanes: &[Extension]) -> Result<Vec<Message>, StoreError> {
-        claims::extend(self, request, lanes, &ClaimOptions::default()).await
+        claims::extend(self, request, &request.owner, lanes, &ClaimOptions::default()).await
     }
 
     pub async fn finalize(&mut self, verdicts: &[Finalize]) -> Result<Vec<Finalized>, StoreError> {

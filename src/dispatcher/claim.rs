@@ -1,9 +1,9 @@
 //! The claimer: leases due messages, and passes them on as lanes, within the dispatcher's capacity.
 //!
-//! The order is kept by `is_head` in `sql/rules.sql`: a claim leases only an aggregate's oldest
-//! unfinished message, its *head*, and the messages right behind it (P2). This file checks the routes
-//! first, and gives each lane a deadline within its lease (P6). P2 and P6 are among the promises in
-//! `docs/reference/guarantees.md`.
+//! A claim leases only an aggregate's oldest unfinished message, its *head*, and an unbroken run of
+//! its successors: see `sql/rules.sql`. This file checks the routes first, ends extensions after a
+//! failover, and gives each lane a deadline within its lease (P6). `docs/internals/architecture.md`
+//! lists all that keeps the order, and `docs/reference/guarantees.md` has the promises P1 to P13.
 //!
 //! [`tuning`] decides where a claim looks, how much it takes and when the next one starts. A mistake
 //! there can delay a message, but cannot reorder it.
@@ -68,8 +68,8 @@ pub(super) struct Claimer {
 
     tuning: ClaimTuning,
     extender: Extender,
-    /// Extensions and claims of new heads take turns.
-    is_extensions_turn: bool,
+    /// The last statement was an extension, so the next one claims new heads.
+    has_just_extended: bool,
     /// Where the lanes of `extender` were claimed. Their extensions count as claimed there too.
     server: ServerStart,
     /// Changes when a receiver in this process has stored messages since the last claim.
@@ -108,7 +108,7 @@ impl Claimer {
             to_publish_stage,
             event_type_queues: event_type_queues(&shared.destinations),
             extender: Extender::new(&shared.config),
-            is_extensions_turn: false,
+            has_just_extended: false,
             server: ServerStart::default(),
             arrivals: shared.store.watch_arrivals(),
             claimed_total: 0,
@@ -124,10 +124,7 @@ impl Claimer {
             let started = Instant::now();
 
             // `stop` does not cancel a claim, since that could leave messages leased to nobody.
-            let next = self.claim_or_extend(reserved, &stop).await;
-            self.tuning.set_claiming(matches!(next, Ok(NextStep::Scan | NextStep::Rewind) | Err(_)));
-
-            match next {
+            match self.claim_or_extend(reserved, &stop).await {
                 Ok(NextStep::End) => break,
                 Ok(next) => self.wait_for_next_claim(next, started, &stop).await,
                 Err(error) => self.back_off(&error, started, &stop).await,
@@ -165,12 +162,11 @@ impl Claimer {
         let look = self.tuning.next_look(&clearance.admission, &clearance.budget, self.capacity.claim_rows());
         let request = self.request(&reserved, look, &clearance);
 
-        let may_extend = self.is_extensions_turn && !clearance.admission.probes && !self.tuning.is_own_claim();
-        let extension = if may_extend { self.extender.plan(self.load().per_message, reserved.rows()) } else { None };
-        self.is_extensions_turn = extension.is_none();
+        let extension = self.plan_extension(&clearance.admission, reserved.rows());
+        self.has_just_extended = extension.is_some();
 
         let (mut lanes, next) = match extension {
-            Some(plan) => (self.extend(plan, request, reserved, &clearance.route).await?, NextStep::Scan),
+            Some(plan) => (self.extend(plan, &request, reserved, &clearance.route).await?, NextStep::Scan),
             None => self.claim(request, reserved, &clearance).await?,
         };
         self.tuning.count_until_they_end(&mut lanes);
@@ -181,6 +177,14 @@ impl Claimer {
         Ok(if has_publish_stage_ended { NextStep::End } else { next })
     }
 
+    /// The lanes to extend now, if any. Extensions take turns with claims of new heads.
+    fn plan_extension(&mut self, admission: &Admission, room: u32) -> Option<ExtensionPlan> {
+        if self.has_just_extended || admission.probes || self.tuning.is_own_claim() {
+            return None;
+        }
+        self.extender.plan(self.load().per_message, room)
+    }
+
     /// Finds what may be claimed. If that is nothing, it waits for a change, and returns `None`.
     async fn clearance_or_wait(&mut self, stop: &CancellationToken) -> Result<Option<Clearance>, StoreError> {
         // Dispatchers with different routes must not send one aggregate to two destinations (P2).
@@ -188,7 +192,7 @@ impl Claimer {
         let ClaimableTypes::AllExcept(types_in_conflict) = &route.types else {
             self.pulse.report(None);
             self.session.rest();
-            self.tuning.set_claiming(false);
+            self.tuning.suspend();
             wait(&self.shared, stop, self.shared.wakeup.wait_until(route.until)).await;
             return Ok(None);
         };
@@ -204,7 +208,6 @@ impl Claimer {
         admission.except.extend(self.shared.destinations.with_event_types(types_in_conflict));
 
         // A handler gets only what it can start soon.
-        self.tuning.set_claiming(true);
         let Some(budget) = self.tuning.budget() else {
             wait(&self.shared, stop, self.shared.wakeup.pause(self.shared.config.poll_interval)).await;
             return Ok(None);
@@ -248,6 +251,7 @@ impl Claimer {
         // Read the clock first, because the lease starts before the response arrives (P6).
         let sent_at = Instant::now();
         let (claim, findings) = self.run_claim_statements(&request, sent_at).await?;
+        self.end_extensions_after_failover(findings.server);
 
         // This only decides how to claim next. It cannot affect the order.
         let load = self.load();
@@ -277,16 +281,20 @@ impl Claimer {
         let claimed = self.pulse.during(claiming).await;
         let (claim, findings) = claimed.inspect_err(|_| self.shared.lost.add(request.owner.clone()))?;
 
-        // A failover may have lost messages that a direct route had stored in this database. Earlier
-        // lanes are not extended any more, since their next messages would overtake those (P12).
-        if let Some(server) = findings.server.filter(|server| *server != self.server) {
-            self.extender.clear();
-            self.server = server;
-        }
-
         self.shared.destinations.claimed(&claim.messages, sent_at + request.lease);
         self.count(&claim.messages, if claim.window.ended { "empty" } else { "window_exhausted" }, sent_at);
         Ok((claim, findings))
+    }
+
+    /// A failover may have lost messages that a direct route had stored in this database. So the lanes
+    /// of an earlier server are not extended any more: their next messages would overtake those (P12).
+    fn end_extensions_after_failover(&mut self, claimed_on: Option<ServerStart>) {
+        if let Some(server) = claimed_on
+            && server != self.server
+        {
+            self.extender.clear();
+            self.server = server;
+        }
     }
 
     /// Leases the messages that follow the lanes of `plan`, and appends them there. Returns new lanes
@@ -294,17 +302,19 @@ impl Claimer {
     async fn extend(
         &mut self,
         plan: ExtensionPlan,
-        request: ClaimRequest,
+        request: &ClaimRequest,
         reserved: ReservedCapacity,
         route: &RoutePermit,
     ) -> Result<Vec<Lane>, StoreError> {
-        // The statement appends this to each lane's owner.
-        let request = ClaimRequest { owner: LostClaims::unique_suffix(), ..request };
+        let owner_suffix = LostClaims::unique_suffix();
+        let options = self.tuning.options();
 
         let sent_at = Instant::now();
-        let extending = statements::extend(&mut self.session, &request, &plan.extensions, self.tuning.options());
+        let extending = statements::extend(&mut self.session, request, &owner_suffix, &plan.extensions, options);
+
+        // After an error, messages may be leased anyway, each to its lane's owner with that suffix.
         let messages = self.pulse.during(extending).await.inspect_err(|_| {
-            let owners: HashSet<_> = plan.extensions.iter().map(|lane| lane.owner.clone() + &request.owner).collect();
+            let owners: HashSet<_> = plan.extensions.iter().map(|lane| lane.owner.clone() + &owner_suffix).collect();
             for owner in owners {
                 self.shared.lost.add(owner);
             }
@@ -336,14 +346,16 @@ impl Claimer {
     /// Waits as long as `next` asks, after a claim that began at `started`.
     async fn wait_for_next_claim(&mut self, next: NextStep, started: Instant, stop: &CancellationToken) {
         let load = self.load();
-        let SharedState { wakeup, .. } = &self.shared;
 
+        // No wait may keep a lane from getting more messages.
+        if next.is_wait() && self.extender.plan(load.per_message, 1).is_some() {
+            return;
+        }
+
+        let wakeup = &self.shared.wakeup;
         match next {
             NextStep::Scan | NextStep::End => {}
             NextStep::Rewind => self.tuning.rewind(),
-            NextStep::Pause if self.tuning.avoids_contention() => {}
-            // No wait may keep a lane from getting more messages.
-            _ if self.extender.plan(load.per_message, 1).is_some() => {}
             NextStep::Pause => _ = wait(&self.shared, stop, wakeup.pause(started.elapsed().min(MAX_PAUSE))).await,
             NextStep::Gather => _ = wait(&self.shared, stop, wakeup.gather(load.gather.unwrap_or(MAX_PAUSE))).await,
             NextStep::Wait { idle, subscribes, frees_connection } => {

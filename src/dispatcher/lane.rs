@@ -28,10 +28,30 @@ pub(super) struct Lane {
     intake: Intake,
     /// An earlier message failed while this lane was being claimed. Its messages must be released unsent.
     is_cancelled: bool,
-    /// Counts this lane for its handler: the reference count is the number of that handler's lanes.
-    pub(super) counter: Option<Arc<()>>,
-    /// The same for the lanes whose head is a retry.
-    pub(super) retry_counter: Option<Arc<()>>,
+    /// Its entry in its handler's count of lanes.
+    counted: Option<CountedLane>,
+    /// Its entry in that handler's count of retries, while its head is one.
+    counted_as_retry: Option<CountedLane>,
+}
+
+/// The number of lanes that were added, and have not ended yet.
+#[derive(Debug, Default)]
+pub(super) struct LaneCount(Arc<()>);
+
+/// Keeps one lane in a [`LaneCount`] until it is dropped.
+#[derive(Debug)]
+struct CountedLane {
+    _count: Arc<()>,
+}
+
+impl LaneCount {
+    pub(super) fn get(&self) -> usize {
+        Arc::strong_count(&self.0) - 1
+    }
+
+    fn add(&self) -> CountedLane {
+        CountedLane { _count: Arc::clone(&self.0) }
+    }
 }
 
 impl Lane {
@@ -41,8 +61,8 @@ impl Lane {
             start_by: run.start_by,
             intake,
             is_cancelled: false,
-            counter: None,
-            retry_counter: None,
+            counted: None,
+            counted_as_retry: None,
         }
     }
 
@@ -59,6 +79,13 @@ impl Lane {
         }
         lanes.sort_by_key(Self::head_id);
         lanes
+    }
+
+    /// Counts it in `lanes` until it ends. If its head is a retry, it also counts in `retries` until it advances.
+    pub(super) fn count_in(&mut self, lanes: &LaneCount, retries: &LaneCount) {
+        let is_retry = self.head().is_some_and(|head| head.first_tried.is_some());
+        self.counted = Some(lanes.add());
+        self.counted_as_retry = is_retry.then(|| retries.add());
     }
 
     /// Makes a new lane extensible.
@@ -81,20 +108,20 @@ impl Lane {
     /// Loads the next run if the current one is empty, and returns whether a message is left. Call
     /// it only if every message that was taken has been published or put back.
     pub(super) fn advance(&mut self) -> bool {
-        self.retry_counter = None;
+        self.counted_as_retry = None;
         if let Some(run) = self.intake.advance(self.waiting.len()) {
             self.waiting = run.messages;
             self.start_by = run.start_by;
         }
-        !self.is_empty()
+        !self.waiting.is_empty()
     }
 
-    /// The number of messages still to send.
-    pub(super) fn len(&self) -> usize {
+    /// The number of messages still to send, in the current run and in those that wait in its feed.
+    pub(super) fn unsent(&self) -> usize {
         self.intake.left().unwrap_or(self.waiting.len())
     }
 
-    /// How many messages one request could take.
+    /// The number of messages left in the current run. One request could take them all.
     pub(super) fn run_length(&self) -> usize {
         self.waiting.len()
     }
@@ -159,10 +186,6 @@ impl Lane {
         now > self.start_by
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
-    }
-
     /// The messages that were not tried, in order.
     pub(super) fn into_untried(mut self) -> impl Iterator<Item = ClaimedMessage> {
         self.waiting.into_iter().chain(self.intake.close())
@@ -204,9 +227,9 @@ mod tests {
         assert_eq!(lane.take_head().unwrap().message.id, 1);
         assert_eq!(lane.head().unwrap().id, 2);
         let second = lane.take_head().unwrap();
-        assert!(!lane.is_empty());
+        assert_eq!(lane.run_length(), 1);
         let third = lane.take_head().unwrap();
-        assert!(lane.is_empty());
+        assert_eq!(lane.run_length(), 0);
         lane.put_back(vec![second, third]);
         assert_eq!(untried(lane), [2, 3]);
     }

@@ -66,7 +66,8 @@ impl Engine {
         for (id, row) in table.rows.iter().enumerate().filter(|(id, _)| table.is_free(*id, self.guards)) {
             match row.status {
                 Status::Pending if row.parked == Parked::No => {
-                    steps.extend((1..=table.run(id).count()).map(|rows| Step::Claim { by, head: id, rows }));
+                    let longest_run = table.run(id, self.guards).count();
+                    steps.extend((1..=longest_run).map(|rows| Step::Claim { by, head: id, rows }));
                     steps.extend((row.attempts == 0).then_some(Step::ClaimUntried { by, id }));
                 }
                 Status::Processing if row.attempts < MAX_ATTEMPTS => steps.push(Step::TakeOver { by, id }),

@@ -13,7 +13,7 @@ impl Engine {
         let (guards, mut state) = (self.guards, before.clone());
         match step {
             Step::Claim { by, head, rows } => {
-                before.table.run(head).take(rows).for_each(|id| self.claim(&mut state, by, id));
+                before.table.run(head, guards).take(rows).for_each(|id| self.claim(&mut state, by, id));
             }
             Step::Extend { by, id } => {
                 self.claim(&mut state, by, id);

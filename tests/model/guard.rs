@@ -7,6 +7,8 @@ pub(crate) enum Guard {
     HeadCheck,
     /// To `claim.sql`, a dead message is an unfinished one.
     DeadHeadGates,
+    /// A run ends before the first successor that is not pending: `is_unbroken` in `rules.sql`.
+    UnbrokenRun,
     /// The commit of a claim waits for the disk.
     ClaimIsFlushed,
     /// `finalize.sql` and `release.sql` compare the `lease_version`.

@@ -38,6 +38,18 @@ fn without_its_gate_a_dead_message_is_passed() {
 }
 
 #[test]
+fn without_the_run_rule_a_successor_passes_a_dead_message() {
+    insta::assert_snapshot!(counterexample(Guard::UnbrokenRun, Promise::NothingPassesTheDead), @r"
+    dispatcher 1 claims A1 and 1 behind it
+    dispatcher 1 sends A1: confirmed
+    dispatcher 1 sends A2: refused, to be dead
+    dispatcher 1 writes A2
+    the expired A1 is released
+    dispatcher 2 claims A1 and 1 behind it
+    ");
+}
+
+#[test]
 fn without_the_fence_an_old_holder_writes_what_is_its_successors() {
     insta::assert_snapshot!(counterexample(Guard::Fence, Promise::OnlyTheHolderWrites), @r"
     dispatcher 1 claims A1

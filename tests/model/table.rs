@@ -83,12 +83,15 @@ impl Table {
         !self.rows[..id].iter().any(holds_back)
     }
 
-    /// `run` in `claim.sql`: a head and what is right behind it, up to the first that is not pending. One that has failed
-    /// before runs alone.
-    pub(crate) fn run(&self, head: usize) -> impl Iterator<Item = usize> {
+    /// `run` in `claim.sql`: a head and its pending successors, as far as `is_unbroken` in `rules.sql` allows. A head that
+    /// has failed before runs alone.
+    pub(crate) fn run(&self, head: usize, guards: Guards) -> impl Iterator<Item = usize> {
+        let is_pending = |id: &usize| self.rows[*id].status == Status::Pending;
         let unfinished = (head..MESSAGES).filter(|id| !self.rows[*id].is_finished());
+        let unbroken = unfinished.take_while(move |id| is_pending(id) || !guards.have(Guard::UnbrokenRun));
+
         let most = if self.rows[head].attempts == 0 { MESSAGES } else { 1 };
-        unfinished.take_while(|id| self.rows[*id].status == Status::Pending).take(most)
+        unbroken.filter(is_pending).take(most)
     }
 
     /// Writes another version of a row, one that is not parked. The commit waits for the disk, and so for all before it.

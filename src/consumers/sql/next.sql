@@ -2,7 +2,7 @@
 -- Locks nothing.
 -- Zero rows: it has no debt after that position.
 --
--- The order rule holds here too: a debt is due only if its aggregate has no unfinished message up to its
+-- The head rule holds here too: a debt is due only if its aggregate has no unfinished message up to its
 -- own, whether that is owed or not. The hold that a move leaves on the old shard only stops new messages.
 --
 -- With $6, a debt is not due either while it lies in a history that is not listed yet. That history waits for

@@ -1,6 +1,6 @@
 //! Decides which lanes to extend and by how much, so that none waits for the database.
 //!
-//! `extend.sql` applies the order rule and the holds, but ignores the lane's own messages. A lane gets
+//! `extend.sql` applies the head rule and the holds, but ignores the lane's own messages. A lane gets
 //! enough messages for 600 ms at the measured round trip, up to the run length. All extended lanes
 //! share two batches.
 //!
@@ -114,7 +114,7 @@ impl Extender {
         for (aggregate, extension) in plan.aggregates.into_iter().zip(plan.extensions) {
             let Some(lane) = self.lanes.get_mut(&aggregate) else { continue };
             let run = runs.remove(&aggregate);
-            let is_short = run.as_ref().map_or(0, Lane::len) < extension.rows as usize;
+            let is_short = run.as_ref().map_or(0, Lane::run_length) < extension.rows as usize;
             if let Some(run) = run {
                 lane.last = run.last().map_or(lane.last, |last| last.id);
                 detached.extend(run.append_to(&lane.feed));

@@ -33,7 +33,7 @@ pub(super) struct Polling {
     was_at_end: bool,
     /// A notification arrived, and no message has been found since.
     is_notified: bool,
-    /// Nothing was found or held since a claim at the front.
+    /// Since a claim at the front, each claim could find all messages, and found none.
     is_drained: bool,
     /// Aggregate types that the last claim excluded.
     excepted: Vec<String>,
@@ -52,8 +52,8 @@ pub(super) struct ClaimObservation {
     pub(super) at_end: bool,
     /// It scanned from the front on.
     pub(super) from_front: bool,
-    /// The dispatcher held no other row meanwhile.
-    pub(super) nothing_held: bool,
+    /// Neither this dispatcher's own messages nor an exclusion can have hidden a message from it.
+    pub(super) could_find_all: bool,
 }
 
 /// What to do before the next claim.
@@ -78,6 +78,13 @@ pub(super) enum NextStep {
     },
     /// Nothing due is left.
     End,
+}
+
+impl NextStep {
+    /// Whether time passes before the next claim.
+    pub(super) const fn is_wait(self) -> bool {
+        matches!(self, Self::Pause | Self::Gather | Self::Wait { .. })
+    }
 }
 
 impl Polling {
@@ -116,8 +123,8 @@ impl Polling {
     }
 
     pub(super) fn next(&mut self, seen: ClaimObservation) -> NextStep {
-        let ClaimObservation { found, is_live_traffic, at_end, from_front, nothing_held } = seen;
-        let is_idle = !found && nothing_held && self.excepted.is_empty();
+        let ClaimObservation { found, is_live_traffic, at_end, from_front, could_find_all } = seen;
+        let is_idle = !found && could_find_all && self.excepted.is_empty();
 
         self.was_at_end = at_end;
         self.is_drained = is_idle && (self.is_drained || from_front);
@@ -158,10 +165,20 @@ impl Polling {
 mod tests {
     use super::*;
 
-    const ROWS: ClaimObservation =
-        ClaimObservation { found: true, is_live_traffic: false, at_end: false, from_front: false, nothing_held: false };
-    const NOTHING: ClaimObservation =
-        ClaimObservation { found: false, is_live_traffic: false, at_end: true, from_front: false, nothing_held: true };
+    const ROWS: ClaimObservation = ClaimObservation {
+        found: true,
+        is_live_traffic: false,
+        at_end: false,
+        from_front: false,
+        could_find_all: false,
+    };
+    const NOTHING: ClaimObservation = ClaimObservation {
+        found: false,
+        is_live_traffic: false,
+        at_end: true,
+        from_front: false,
+        could_find_all: true,
+    };
     const NOTHING_AT_ALL: ClaimObservation = ClaimObservation { from_front: true, ..NOTHING };
 
     const fn wait(idle: u32) -> NextStep {
@@ -217,7 +234,7 @@ mod tests {
         let mut polling = Polling::new(true);
         assert_eq!(polling.next(NOTHING), NextStep::Rewind);
         assert_eq!(
-            polling.next(ClaimObservation { nothing_held: false, ..NOTHING_AT_ALL }),
+            polling.next(ClaimObservation { could_find_all: false, ..NOTHING_AT_ALL }),
             wait(2),
             "what is held may come back"
         );

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::dispatcher::destination::policy::{Prefetch, TypeSet};
 use crate::dispatcher::destination::retries::{EventTypes, RetryBudget};
 use crate::dispatcher::destination::{DestinationDemand, PublishTarget};
-use crate::dispatcher::lane::Lane;
+use crate::dispatcher::lane::{Lane, LaneCount};
 use crate::message::Message;
 use crate::model::config::DispatcherConfig;
 
@@ -35,10 +35,9 @@ pub(super) struct PrefetchLimiter {
 #[derive(Debug)]
 struct LimitedDestination {
     target: Arc<PublishTarget>,
-    /// Each of its lanes holds a clone.
-    lanes: Arc<()>,
-    /// So does each lane whose head is a retry.
-    retry_lanes: Arc<()>,
+    lanes: LaneCount,
+    /// Those whose head is a retry.
+    retry_lanes: LaneCount,
     /// The last claim found only messages of other destinations, so its limits must not slow those.
     is_idle: bool,
     /// A claim of more heads than this keeps it busy without extensions. With 0, it is too slow for them.
@@ -88,8 +87,8 @@ impl PrefetchLimiter {
         let limited = targets.into_iter().filter(|target| target.policy.prefetch == Prefetch::Slots);
         let each = limited.map(|target| LimitedDestination {
             target,
-            lanes: Arc::default(),
-            retry_lanes: Arc::default(),
+            lanes: LaneCount::default(),
+            retry_lanes: LaneCount::default(),
             is_idle: false,
             max_extended_lanes: 0,
         });
@@ -115,7 +114,7 @@ impl PrefetchLimiter {
             let latency = latency.unwrap_or(RUN).max(Duration::from_millis(1));
             let ahead = limited.target.fixed_prefetch(slots);
             let ahead = ahead.unwrap_or(slots * prefetch.div_duration_f64(latency) as usize);
-            let free = (slots + ahead).saturating_sub(Arc::strong_count(&limited.lanes) - 1);
+            let free = (slots + ahead).saturating_sub(limited.lanes.get());
             let within_lease = (config.start_within() / 2).div_duration_f64(latency + prefetch);
             let run_length = RUN.div_duration_f64(latency).min(within_lease) as u32;
             limited.max_extended_lanes = if run_length < 2 { 0 } else { slots };
@@ -126,7 +125,7 @@ impl PrefetchLimiter {
                 continue;
             }
 
-            let claimed_retries = Arc::strong_count(&limited.retry_lanes) - 1;
+            let claimed_retries = limited.retry_lanes.get();
             let RetryBudget { excluded, admitted, rows: retry_rows } =
                 limited.target.retry_budget(claimed_retries, Instant::now());
             budget.excluded.retries.extend(excluded);
@@ -180,11 +179,9 @@ impl PrefetchLimiter {
 
     /// Counts these lanes until they end.
     pub(super) fn count(&self, lanes: &mut [Lane]) {
-        for LimitedDestination { target, lanes: counter, retry_lanes, .. } in &self.each {
-            for lane in lanes.iter_mut().filter(|lane| lane.head().is_some_and(|head| target.takes(head))) {
-                let is_retry = lane.head().is_some_and(|head| head.first_tried.is_some());
-                lane.counter = Some(Arc::clone(counter));
-                lane.retry_counter = is_retry.then(|| Arc::clone(retry_lanes));
+        for limited in &self.each {
+            for lane in lanes.iter_mut().filter(|lane| lane.head().is_some_and(|head| limited.target.takes(head))) {
+                lane.count_in(&limited.lanes, &limited.retry_lanes);
             }
         }
     }

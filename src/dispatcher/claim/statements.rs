@@ -120,10 +120,12 @@ pub(crate) async fn claim(
 /// Leases the messages that follow these lanes. The caller must send them only after all earlier
 /// messages of their lane were published (P2), and name an aggregate at most once.
 ///
-/// `request` supplies the lease, the byte limit and the routes. Its owner is appended to the lane's.
+/// `request` supplies the lease, the byte limit and the routes. A message's owner is that of its lane,
+/// followed by `owner_suffix`.
 pub(crate) async fn extend(
     session: &mut Session,
     request: &ClaimRequest,
+    owner_suffix: &str,
     lanes: &[Extension],
     options: &ClaimOptions,
 ) -> Result<Vec<Message>, StoreError> {
@@ -134,7 +136,7 @@ pub(crate) async fn extend(
     let mut connection = session.connection("claim").await?;
     let query = statement!(
         extend,
-        owner_suffix = request.owner,
+        owner_suffix = owner_suffix,
         lease = request.lease.as_secs_f64(),
         routes = request.routes(),
         last_ids = &last_ids,
@@ -453,14 +455,14 @@ impl<'c> ClaimInProgress<'c> {
 
         // The statement always returns a row.
         let Some(seen) = rows.first() else { return Ok(ScanResult::nothing(from)) };
-        let ended = seen.dealt == seen.rows && seen.rows < i64::from(window);
+        let ended = seen.passed == seen.rows && seen.rows < i64::from(window);
         let end = Position::new(seen.end, 0);
         let reached = seen.reached_at.zip(seen.reached_id).map(|(at, id)| Position::new(at, id));
         let scanned = ScanResult {
             rows: seen.rows,
             reached: if ended { end } else { reached.unwrap_or(from) },
             ended,
-            is_cut: seen.dealt < seen.rows,
+            is_cut: seen.passed < seen.rows,
             end: Some(end),
             aggregates: count(seen.aggregates),
             waiting: count(seen.waiting),

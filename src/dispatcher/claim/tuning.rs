@@ -6,6 +6,9 @@
 //!
 //! Each set of full destinations and excluded retries has its own cursor, so that a busy handler's
 //! backlog is not scanned again.
+//!
+//! Each handler is told whether a claim is on its way. If it has free slots meanwhile, its metrics
+//! name the database as the bottleneck.
 
 use std::collections::{HashMap, HashSet};
 
@@ -49,7 +52,7 @@ pub(super) struct FinishedClaim<'c> {
     pub(super) budget: &'c ClaimBudget,
     pub(super) claim: &'c Claim,
     pub(super) findings: ClaimFindings,
-    /// Neither this dispatcher's own messages nor an exclusion can have hidden a message from it.
+    /// See [`ClaimObservation::could_find_all`].
     pub(super) could_find_all: bool,
     pub(super) sent_at: Instant,
     pub(super) load: PublishLoad,
@@ -90,8 +93,9 @@ impl ClaimTuning {
         }
     }
 
-    /// How much the handlers can start soon, or `None` if every destination is full.
+    /// Begins a claim. Returns how much the handlers can start soon, or `None` if every destination is full.
     pub(super) fn budget(&mut self) -> Option<ClaimBudget> {
+        self.turns.set_claiming(true);
         self.turns.budget(&self.shared.config)
     }
 
@@ -168,17 +172,23 @@ impl ClaimTuning {
             is_live_traffic: findings.all_lone && self.polling.is_steady(messages.len(), Instant::now()),
             at_end,
             from_front: request.look.from.is_none(),
-            nothing_held: could_find_all,
+            could_find_all,
         };
         self.inform_background_tasks(claim, seen);
 
         let next = if is_shared { self.polling.next(seen) } else { NextStep::Scan };
         let turn = TurnResult { budget, messages, except: &request.except, reached_end: at_end };
         let is_round_open = self.turns.pass_turn(&turn, &self.shared.config);
+
+        // A pause lets predecessors finish, which is pointless before a claim that skips to other rows.
+        let skips_pause = next == NextStep::Pause && self.cursor.avoids_contention();
+        let next = if is_round_open || skips_pause { NextStep::Scan } else { next };
+        self.turns.set_claiming(!next.is_wait());
+
         ClaimAdvice {
             urgency: if findings.all_lone { WriteUrgency::None } else { WriteUrgency::Successor },
             heads_to_extend: self.worth_extending(findings.continued, messages),
-            next: if is_round_open { NextStep::Scan } else { next },
+            next,
         }
     }
 
@@ -217,19 +227,14 @@ impl ClaimTuning {
         self.turns.count(lanes);
     }
 
-    /// Tells the handlers' limits whether more is about to be claimed for them.
-    pub(super) fn set_claiming(&self, is_claiming: bool) {
-        self.turns.set_claiming(is_claiming);
+    /// Notes that nothing can be claimed for a while.
+    pub(super) fn suspend(&self) {
+        self.turns.set_claiming(false);
     }
 
     /// Lets the next claim begin at the front.
     pub(super) fn rewind(&mut self) {
         self.cursor.rewind();
-    }
-
-    /// Whether the next claim skips rows that other dispatchers compete for.
-    pub(super) const fn avoids_contention(&self) -> bool {
-        self.cursor.avoids_contention()
     }
 
     /// Notes that a producer has announced a message. Beside an event type's backlog, it is probably one of

@@ -80,7 +80,7 @@ impl DestinationLanes {
 
         if packing == Packing::Heads
             && self.is_partial(publisher, group_batching)
-            && self.lanes.iter().any(|lane| lane.len() > LONG_LANE)
+            && self.lanes.iter().any(|lane| lane.unsent() > LONG_LANE)
         {
             self.linger.joinable_started(now);
         }
@@ -129,7 +129,7 @@ impl DestinationLanes {
 
     fn lingers(&mut self, publisher: &impl Publisher, group_batching: usize, now: Instant) -> bool {
         self.lingers_until = self.linger.until(now).filter(|_| {
-            self.is_partial(publisher, group_batching) && self.lanes.iter().all(|lane| lane.len() >= LONG_LANE)
+            self.is_partial(publisher, group_batching) && self.lanes.iter().all(|lane| lane.unsent() >= LONG_LANE)
         });
         self.lingers_until.is_some()
     }

@@ -4,10 +4,16 @@
 -- Parameters: owner, lease, routes, from_at, from_id, window, max_heads, max_bytes, run_length
 -- Parameters: fill_up_to, horizon, horizon_server, excluded_retries
 --
--- Only the order rule decides what may be claimed. The window, the position and `parked` decide
--- where to look.
+-- The head rule and the run rule of rules.sql decide what may be claimed. The window, the position and
+-- `parked` only decide where to look. The statement has four steps:
 --
--- `done_below` lets a later order check skip the aggregate's lower ids, so none of those may be
+-- 1. Heads: the `scanned` rows, the `oldest` of each aggregate, those of them that are a `head`,
+--    then each `unheld_head`, and each `locked_head`.
+-- 2. Runs: each `successor` of these heads, and the `run`s as far as they are unbroken and locked.
+-- 3. The lease: what is `within_bytes` is `claimed`.
+-- 4. For the cursor: how many rows were `passed`, and the `scan_totals`.
+--
+-- `done_below` lets a later head rule skip the aggregate's lower ids, so none of those may be
 -- unfinished or uncommitted. A claimed message gets the id of its head, but at most `horizon`: every
 -- message below that id is visible, or will be listed in outbox_reopened.
 --
@@ -33,17 +39,17 @@ WITH scanned AS MATERIALIZED (
     SELECT DISTINCT ON (s.aggregate_id) s.aggregate_id, s.aggregate_type, s.event_type, s.id, s.nth, s.is_excepted
     FROM scanned AS s
     ORDER BY s.aggregate_id, s.id
-), unblocked AS MATERIALIZED (
+), head AS MATERIALIZED (
     -- Evaluated lazily, so only until the batch is full.
     SELECT n.aggregate_id, n.aggregate_type, n.event_type, n.id, n.nth, bound.id AS done_below
     FROM (SELECT * FROM oldest AS o WHERE NOT o.is_excepted ORDER BY o.nth) AS n
     {{ join_bound("n") }}
     WHERE {{ is_head("n", "bound.id") }}
-), free AS MATERIALIZED (
+), unheld_head AS MATERIALIZED (
     SELECT n.aggregate_id, n.id, n.nth, n.done_below, {{ is_selected("n") }} AS is_selected
-    FROM unblocked AS n
+    FROM head AS n
     WHERE NOT {{ is_held("n") }}
-), head AS MATERIALIZED (
+), locked_head AS MATERIALIZED (
     SELECT l.aggregate_id, l.id, l.attempts, l.size_bytes, f.nth,
            greatest(f.done_below, CASE WHEN pg_postmaster_start_time() = @horizon_server::timestamptz THEN least(l.id, @horizon::bigint) END)
                AS done_below,
@@ -55,20 +61,20 @@ WITH scanned AS MATERIALIZED (
                  AND n.status IN ('pending', 'processing', 'dead')
                ORDER BY n.aggregate_id, n.id
                LIMIT 1) AS has_more
-    FROM free AS f
+    FROM unheld_head AS f
     CROSS JOIN LATERAL (
         SELECT o.aggregate_id, o.id, o.attempts, o.size_bytes
         FROM outbox AS o
         WHERE o.aggregate_id = f.aggregate_id AND o.id = f.id AND o.status = 'pending' AND o.available_at <= now()
         FOR UPDATE OF o SKIP LOCKED) AS l
     LIMIT @max_heads::bigint
-), behind AS MATERIALIZED (
+), successor AS MATERIALIZED (
     -- Second messages go before any third, so that lanes share the remaining room evenly. A lane may
     -- take four times its share, in case others have fewer. A head that has failed before runs
     -- alone: it must not spend the attempts of its successors.
-    SELECT h.id AS head_id, f.aggregate_id, f.id, f.place
-    FROM (SELECT count(*) AS heads, greatest(@fill_up_to::bigint - count(*), 0) AS room FROM head) AS left_over
-    JOIN head AS h ON h.has_more AND left_over.room > 0
+    SELECT h.id AS run_id, f.aggregate_id, f.id, f.place
+    FROM (SELECT count(*) AS heads, greatest(@fill_up_to::bigint - count(*), 0) AS room FROM locked_head) AS left_over
+    JOIN locked_head AS h ON h.has_more AND left_over.room > 0
     CROSS JOIN LATERAL (
         SELECT n.aggregate_id, n.id, row_number() OVER (ORDER BY n.aggregate_id, n.id) AS place
         FROM outbox AS n
@@ -78,14 +84,14 @@ WITH scanned AS MATERIALIZED (
         ORDER BY n.aggregate_id, n.id
         LIMIT least(greatest(@run_length::bigint - 1, 0), 4 * (left_over.room / left_over.heads + 1))) AS f
     ORDER BY f.place, f.id
-    LIMIT greatest(@fill_up_to::bigint - (SELECT count(*) FROM head), 0)
+    LIMIT greatest(@fill_up_to::bigint - (SELECT count(*) FROM locked_head), 0)
 ), run AS MATERIALIZED (
-    SELECT h.id, 0::bigint AS place, h.size_bytes FROM head AS h
+    SELECT h.id, 0::bigint AS place, h.size_bytes FROM locked_head AS h
     UNION ALL
     SELECT f.id, f.place, f.size_bytes
     -- A message that is locked, not pending and due, or of a selected event type ends the run.
-    FROM (SELECT b.id, b.place, l.size_bytes, b.place = row_number() OVER (PARTITION BY b.head_id ORDER BY b.place) AS is_unbroken
-          FROM behind AS b
+    FROM (SELECT b.id, b.place, l.size_bytes, {{ is_unbroken("b") }} AS is_unbroken
+          FROM successor AS b
           CROSS JOIN LATERAL (
               SELECT o.size_bytes
               FROM outbox AS o
@@ -93,7 +99,7 @@ WITH scanned AS MATERIALIZED (
                 AND NOT {{ is_selected("o") }}
               FOR UPDATE OF o SKIP LOCKED) AS l) AS f
     WHERE f.is_unbroken
-), picked AS MATERIALIZED (
+), within_bytes AS MATERIALIZED (
     SELECT r.id
     FROM (SELECT r.id, sum(r.size_bytes) OVER (ORDER BY r.place, r.id ROWS UNBOUNDED PRECEDING) AS bytes FROM run AS r) AS r
     WHERE r.bytes <= @max_bytes::bigint
@@ -101,30 +107,30 @@ WITH scanned AS MATERIALIZED (
     UPDATE outbox AS o
     SET {{ lease() }},
         -- a map, because a join could be planned as a scan of the table
-        done_below = ((SELECT jsonb_object_agg(h.aggregate_id, h.done_below) FROM head AS h) ->> o.aggregate_id)::bigint
-    WHERE o.id = ANY (ARRAY(SELECT p.id FROM picked AS p))
+        done_below = ((SELECT jsonb_object_agg(h.aggregate_id, h.done_below) FROM locked_head AS h) ->> o.aggregate_id)::bigint
+    WHERE o.id = ANY (ARRAY(SELECT p.id FROM within_bytes AS p))
     RETURNING o.id, o.lease_version, o.attempts, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.headers,
               o.created_at, o.scheduled_at, o.available_at, o.first_tried_at
-), dealt AS (
+), passed AS (
     -- The scanned rows before the first head that did not fit. The next claim resumes there.
-    SELECT least((SELECT min(h.nth) - 1 FROM head AS h WHERE h.id NOT IN (SELECT p.id FROM picked AS p)),
-                 CASE WHEN (SELECT count(*) FROM head) = @max_heads::bigint THEN (SELECT max(h.nth) FROM head AS h)
+    SELECT least((SELECT min(h.nth) - 1 FROM locked_head AS h WHERE h.id NOT IN (SELECT p.id FROM within_bytes AS p)),
+                 CASE WHEN (SELECT count(*) FROM locked_head) = @max_heads::bigint THEN (SELECT max(h.nth) FROM locked_head AS h)
                       ELSE (SELECT count(*) FROM scanned) END) AS rows
-), seen AS (
-    SELECT count(*) AS rows, max(s.dealt) AS dealt, count(*) FILTER (WHERE s.waits) AS waiting,
+), scan_totals AS (
+    SELECT count(*) AS rows, max(s.passed) AS passed, count(*) FILTER (WHERE s.waits) AS waiting,
            count(*) FILTER (WHERE s.waits AND s.is_excepted) AS excepted
-    FROM (SELECT s.is_excepted, d.rows AS dealt, s.nth <= d.rows AND s.id NOT IN (SELECT p.id FROM picked AS p) AS waits
+    FROM (SELECT s.is_excepted, d.rows AS passed, s.nth <= d.rows AND s.id NOT IN (SELECT p.id FROM within_bytes AS p) AS waits
           FROM scanned AS s
-          CROSS JOIN dealt AS d) AS s
+          CROSS JOIN passed AS d) AS s
 )
-SELECT s.rows AS "rows!", coalesce(s.dealt, 0) AS "dealt!", s.waiting AS "waiting!", s.excepted AS "excepted!",
+SELECT s.rows AS "rows!", coalesce(s.passed, 0) AS "passed!", s.waiting AS "waiting!", s.excepted AS "excepted!",
        (SELECT count(*) FROM oldest AS o WHERE NOT o.is_excepted) AS "aggregates!",
-       CASE WHEN h.heads < @max_heads::bigint THEN (SELECT count(*) FROM free) - h.heads ELSE 0 END AS "lost!", h.heads AS "heads!",
+       CASE WHEN h.heads < @max_heads::bigint THEN (SELECT count(*) FROM unheld_head) - h.heads ELSE 0 END AS "lost!", h.heads AS "heads!",
        r.available_at AS "reached_at?", r.id AS "reached_id?", now() - interval '200 milliseconds' AS "end!",
-       {{ message("c") }},
-       c.id IN (SELECT m.id FROM head AS m WHERE m.has_more) AS "has_more?"
-FROM seen AS s CROSS JOIN (SELECT count(*) AS heads FROM head) AS h
-LEFT JOIN scanned AS r ON r.nth = s.dealt
+       {{ message("c") }}, {{ direct_route_state() }},
+       c.id IN (SELECT m.id FROM locked_head AS m WHERE m.has_more) AS "has_more?"
+FROM scan_totals AS s CROSS JOIN (SELECT count(*) AS heads FROM locked_head) AS h
+LEFT JOIN scanned AS r ON r.nth = s.passed
 LEFT JOIN claimed AS c ON true
 -- RETURNING has no order of its own
 ORDER BY c.aggregate_id, c.id

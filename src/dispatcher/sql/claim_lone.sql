@@ -44,6 +44,7 @@ WITH scanned AS MATERIALIZED (
     RETURNING o.id, o.lease_version, o.attempts, o.aggregate_type, o.aggregate_id, o.event_type,
               o.payload, o.headers, o.created_at, o.scheduled_at, o.available_at, o.first_tried_at
 )
-SELECT s.rows AS "rows!", now() - interval '200 milliseconds' AS "end!", {{ message("c") }}
+SELECT s.rows AS "rows!", now() - interval '200 milliseconds' AS "end!",
+       {{ message("c") }}, {{ direct_route_state() }}
 FROM (SELECT count(*) AS rows FROM scanned) AS s
 LEFT JOIN claimed AS c ON true

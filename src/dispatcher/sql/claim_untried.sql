@@ -44,4 +44,4 @@ WITH scanned AS MATERIALIZED (
 UPDATE outbox AS o
 SET {{ lease() }}, done_below = NULL
 WHERE o.id = ANY (ARRAY(SELECT p.id FROM picked AS p))
-RETURNING {{ message("o") }}
+RETURNING {{ message("o") }}, {{ direct_route_state() }}

@@ -4,7 +4,7 @@
 -- Parameters: owner_suffix, lease, routes, last_ids, owners, max_rows, max_bytes, horizon
 -- Parameters: horizon_server
 --
--- The order rule ignores the lane's own messages, since the lane sends them in order (P2). The new
+-- The head rule ignores the lane's own messages, since the lane sends them in order (P2). The new
 -- owner is the lane's plus a suffix, so that a lost response releases only these rows.
 WITH lane AS MATERIALIZED (
     SELECT l.id, l.owner, l.rows, own.aggregate_id, oldest.id AS oldest_id,
@@ -40,7 +40,7 @@ WITH lane AS MATERIALIZED (
     WHERE {{ is_head("next", "l.oldest_id",
                      "prev.id <= l.id AND starts_with(prev.lease_owner, l.owner) AND prev.lease_until > now()") }}
 ), following AS MATERIALIZED (
-    SELECT l.id AS last_id, f.aggregate_id, f.aggregate_type, f.event_type, f.id, f.place
+    SELECT l.id AS run_id, f.aggregate_id, f.aggregate_type, f.event_type, f.id, f.place
     FROM extensible AS l
     CROSS JOIN LATERAL (
         SELECT n.aggregate_id, n.aggregate_type, n.event_type, n.id,
@@ -52,7 +52,7 @@ WITH lane AS MATERIALIZED (
         ORDER BY n.aggregate_id, n.id
         LIMIT l.rows) AS f
 ), run AS MATERIALIZED (
-    SELECT f.id, f.place, l.size_bytes, f.place = row_number() OVER (PARTITION BY f.last_id ORDER BY f.place) AS is_unbroken
+    SELECT f.id, f.place, l.size_bytes, {{ is_unbroken("f") }} AS is_unbroken
     FROM following AS f
     CROSS JOIN LATERAL (
         SELECT o.size_bytes
@@ -75,4 +75,4 @@ UPDATE outbox AS o
 SET {{ lease("((SELECT jsonb_object_agg(l.aggregate_id, l.owner) FROM lane AS l) ->> o.aggregate_id) || @owner_suffix::text") }},
     done_below = ((SELECT jsonb_object_agg(l.aggregate_id, l.done_below) FROM lane AS l) ->> o.aggregate_id)::bigint
 WHERE o.id = ANY (ARRAY(SELECT p.id FROM picked AS p))
-RETURNING {{ message("o") }}
+RETURNING {{ message("o") }}, {{ direct_route_state() }}

@@ -33,7 +33,8 @@ WITH verdict AS MATERIALIZED (
 ), asynchronous AS MATERIALIZED (
     SELECT set_config('synchronous_commit', 'off', true)
     WHERE NOT EXISTS (SELECT FROM verdict AS v WHERE v.verdict <> 'done')
-), held AS MATERIALIZED (
+), fenced AS MATERIALIZED (
+    -- The verdicts whose row this statement has locked, and whose lease_version is still current.
     SELECT v.id, v.lease_version, v.verdict, v.delay, v.error, v.broker_message_id, v.broker_sequence, v.queue,
            v.error_code, ready.id AS ready_id
     FROM verdict AS v
@@ -70,32 +71,32 @@ WITH verdict AS MATERIALIZED (
       AND (v.forced OR next.status IS DISTINCT FROM 'pending' OR ready.status = 'pending')
 ), written AS (
     UPDATE outbox AS o
-    SET status = CASE h.verdict WHEN 'done' THEN 'done' WHEN 'dead' THEN 'dead' ELSE 'pending' END,
-        available_at = CASE WHEN h.verdict IN ('backoff', 'defer')
-                            THEN now() + make_interval(secs => h.delay)
+    SET status = CASE f.verdict WHEN 'done' THEN 'done' WHEN 'dead' THEN 'dead' ELSE 'pending' END,
+        available_at = CASE WHEN f.verdict IN ('backoff', 'defer')
+                            THEN now() + make_interval(secs => f.delay)
                             ELSE o.available_at END,
-        attempts = CASE WHEN h.verdict = 'defer' THEN greatest(o.attempts - 1, 0) ELSE o.attempts END,
-        last_error = h.error,
-        error_code = h.error_code,
-        done_at = CASE WHEN h.verdict = 'done' THEN now() END,
-        died_at = CASE WHEN h.verdict = 'dead' THEN now() END,
+        attempts = CASE WHEN f.verdict = 'defer' THEN greatest(o.attempts - 1, 0) ELSE o.attempts END,
+        last_error = f.error,
+        error_code = f.error_code,
+        done_at = CASE WHEN f.verdict = 'done' THEN now() END,
+        died_at = CASE WHEN f.verdict = 'dead' THEN now() END,
         -- found only if one of them is dead
-        newest_at_death = CASE WHEN h.verdict = 'dead' THEN (SELECT n.id FROM outbox AS n ORDER BY n.id DESC LIMIT 1) END,
-        broker_message_id = h.broker_message_id,
-        broker_sequence = h.broker_sequence,
-        queue = h.queue,
+        newest_at_death = CASE WHEN f.verdict = 'dead' THEN (SELECT n.id FROM outbox AS n ORDER BY n.id DESC LIMIT 1) END,
+        broker_message_id = f.broker_message_id,
+        broker_sequence = f.broker_sequence,
+        queue = f.queue,
         lease_owner = NULL,
         lease_until = NULL
-    FROM held AS h
-    WHERE o.id = h.id
-      AND o.lease_version = h.lease_version
+    FROM fenced AS f
+    WHERE o.id = f.id
+      AND o.lease_version = f.lease_version
     RETURNING o.id
 ), readied AS (
     UPDATE outbox AS o
     SET parked = false,
         available_at = greatest(o.available_at, now())
-    WHERE o.id = ANY (ARRAY(SELECT h.ready_id FROM held AS h WHERE h.ready_id IS NOT NULL))
+    WHERE o.id = ANY (ARRAY(SELECT f.ready_id FROM fenced AS f WHERE f.ready_id IS NOT NULL))
 )
 SELECT w.id AS "id!"
 FROM written AS w
-LEFT JOIN asynchronous AS h ON true
+LEFT JOIN asynchronous ON true

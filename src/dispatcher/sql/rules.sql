@@ -1,7 +1,8 @@
-{#- The rules that every way to claim shares. `build.rs` expands them.
+{#- The rules that every way to claim shares. `build.rs` expands them. The first two are among the
+    mechanisms that keep the order: see docs/internals/architecture.md#what-keeps-the-order.
     `row` is the alias of a message, with its aggregate_id, aggregate_type, event_type and id. -#}
 
-{#- The order rule (P2, P3): no earlier message of the aggregate is unfinished, except those that
+{#- The head rule (P2, P3): no earlier message of the aggregate is unfinished, except those that
     satisfy `ignored`. `since` is an id below which nothing is unfinished, or NULL.
 
     It uses row comparisons, because `aggregate_id = ... AND id < ...` lets the planner walk the
@@ -22,7 +23,21 @@ NOT EXISTS (
     WHERE unfinished.id < {{ row }}.id)
 {%- endmacro -%}
 
-{#- Adds `bound.id`, where the order rule may start: `done_below` of the last done message. -#}
+{#- The run rule (P2, P3): a successor is claimed only if every unfinished message between its head
+    and itself is claimed too. Successors never pass the head rule, so without this one, a run would
+    continue past a message that is dead, locked, leased or not due yet.
+
+    `row.place` numbers the unfinished messages of the run `row.run_id` from 1. Use this in the select
+    list of the query that drops and locks rows: after a dropped one, the numbers no longer agree. Any
+    later limit must cut by `place`. -#}
+{%- macro is_unbroken(row) -%}
+({{ row }}.place = row_number() OVER (PARTITION BY {{ row }}.run_id ORDER BY {{ row }}.place))
+{%- endmacro -%}
+
+{#- Adds `bound.id`, where the head rule may start: `done_below` of the last done message.
+
+    `LIKE 'done'` is the predicate of the index outbox_done_by_aggregate, and `= 'done'` that of
+    outbox_done. They differ so that a plan made for an empty table cannot choose the wrong one. -#}
 {%- macro join_bound(row) -%}
 LEFT JOIN LATERAL (
     SELECT d.done_below AS id
@@ -78,9 +93,7 @@ status = 'processing', parked = false, lease_owner = {{ owner }},
     first_tried_at = coalesce(o.first_tried_at, now())
 {%- endmacro -%}
 
-{#- The columns of a claimed message, as `message!` decodes them. The last two are the same in every
-    row: whether a request to a direct route must first look for debts and holds, and on which server
-    that was read (P12), and the server key of each inbox (P13). -#}
+{#- The columns of a claimed message, as `message!` decodes them. -#}
 {%- macro message(row) -%}
 {{ row }}.id AS "id?", {{ row }}.lease_version AS "lease_version?", {{ row }}.attempts AS "attempts?",
     {{ row }}.aggregate_type AS "aggregate_type?", {{ row }}.aggregate_id AS "aggregate_id?",
@@ -88,8 +101,14 @@ status = 'processing', parked = false, lease_owner = {{ owner }},
     {{ row }}.headers::text AS "headers?", {{ row }}.created_at AS "created_at?",
     extract(epoch FROM now() - outbox_due_at({{ row }}.created_at, {{ row }}.scheduled_at, {{ row }}.available_at,
                                              {{ row }}.first_tried_at))::double precision AS "age?",
-    nullif(extract(epoch FROM now() - {{ row }}.first_tried_at), 0)::double precision AS "first_tried?",
-    (SELECT EXISTS (SELECT FROM outbox_direct_consumer AS consumer WHERE consumer.behind_since IS NOT NULL)
+    nullif(extract(epoch FROM now() - {{ row }}.first_tried_at), 0)::double precision AS "first_tried?"
+{%- endmacro -%}
+
+{#- The state of the direct routes, as `sighting!` decodes it. It is the same in every row, and saves
+    a statement: whether a request must first look for debts and holds (P12), the server key of each
+    inbox (P13), and on which server that was read. -#}
+{%- macro direct_route_state() -%}
+(SELECT EXISTS (SELECT FROM outbox_direct_consumer AS consumer WHERE consumer.behind_since IS NOT NULL)
             OR EXISTS (SELECT FROM outbox_hold AS h WHERE h.kind = 'queue' AND h.name > 'inbox:' AND h.name < 'inbox;'))
         AS "is_any_behind!",
     (SELECT json_agg(ARRAY[consumer.inbox, consumer.former_name, consumer.server_key])::text

@@ -28,4 +28,4 @@ WITH head AS MATERIALIZED (
 UPDATE outbox AS o
 SET {{ lease() }}, lease_expired_at = now()
 WHERE o.id = ANY (ARRAY(SELECT p.id FROM picked AS p))
-RETURNING {{ message("o") }}
+RETURNING {{ message("o") }}, {{ direct_route_state() }}
