@@ -70,6 +70,12 @@ impl UnwrittenSettlement {
     }
 }
 
+/// What the finalizer does if no further result arrives in time.
+enum Due {
+    Write,
+    FreeConnection,
+}
+
 /// The last stage. It writes what the publish stage has decided for each message.
 pub(super) struct Finalizer {
     session: Session,
@@ -78,8 +84,8 @@ pub(super) struct Finalizer {
     records: Records,
     gathering: Gathering,
     unflushed: UnflushedWrites,
-    /// The database has failed since `unflushed` was written.
-    had_outage: bool,
+    /// How many statements have failed so far. If this grows during a write, there was an outage.
+    failed_statements: u64,
     failed: LogRateLimiter,
     lost_leases: LogRateLimiter,
     rejected: LogRateLimiter,
@@ -95,7 +101,7 @@ impl Finalizer {
             records: shared.records.clone(),
             gathering,
             unflushed: UnflushedWrites::default(),
-            had_outage: false,
+            failed_statements: 0,
             failed: LogRateLimiter::default(),
             lost_leases: LogRateLimiter::default(),
             rejected: LogRateLimiter::default(),
@@ -113,6 +119,8 @@ impl Finalizer {
 
         while is_publish_stage_running || !busy.is_empty() || !batch.is_empty() {
             let room = MAX_ROWS.saturating_sub(batch.len()).max(1);
+            let has_batch = !batch.is_empty();
+
             tokio::select! {
                 received = settlements.recv_many(&mut batch, room), if is_publish_stage_running => {
                     is_publish_stage_running = received > 0;
@@ -120,11 +128,11 @@ impl Finalizer {
                         self.gathering.add(settlement, permit.urgency, Instant::now());
                     }
                 }
-                () = self.gathering.wait(), if !batch.is_empty() => {}
-                () = tokio::time::sleep(busy_wait(&busy)), if !busy.is_empty() => {}
-                () = tokio::time::sleep(IDLE_AFTER), if batch.is_empty() && busy.is_empty() && !self.is_idle() => {
-                    self.free_connection().await;
-                    continue;
+                due = self.wait_until_due(has_batch, &busy) => {
+                    if matches!(due, Due::FreeConnection) {
+                        self.free_connection().await;
+                        continue;
+                    }
                 }
             }
 
@@ -138,28 +146,47 @@ impl Finalizer {
         lease_lost
     }
 
-    fn is_idle(&self) -> bool {
-        self.session.is_resting() && self.unflushed.is_empty()
+    /// Waits for the deadline of what is unwritten. Without any, it waits until the connection is idle.
+    async fn wait_until_due(&mut self, has_batch: bool, busy: &[UnwrittenSettlement]) -> Due {
+        if !busy.is_empty() {
+            tokio::time::sleep(busy_wait(busy)).await;
+            return Due::Write;
+        }
+        if has_batch {
+            self.gathering.wait().await;
+            return Due::Write;
+        }
+
+        if self.session.is_resting() && self.unflushed.is_empty() {
+            return std::future::pending().await;
+        }
+        tokio::time::sleep(IDLE_AFTER).await;
+        Due::FreeConnection
     }
 
     /// Returns the connection to the pool, after confirming that its server has not lost the last results.
     async fn free_connection(&mut self) {
-        self.had_outage = !self.unflushed.is_empty() && !self.session.is_unbroken().await;
-        self.replay().await;
+        let unflushed = self.unflushed.take();
+        if !unflushed.is_empty() && !self.session.is_unbroken().await {
+            self.replay(unflushed).await;
+        }
         self.session.rest();
     }
 
-    /// Forgets the recent successes. After an outage, it first repeats them, since a crash may have undone
-    /// some. Repeating one that has survived changes nothing, because its message is no longer leased.
-    async fn replay(&mut self) {
-        let mut unflushed = self.unflushed.take();
+    /// Repeats recent successes after an outage, since a crash may have undone some. Repeating one that
+    /// has survived changes nothing, because its message is no longer leased.
+    async fn replay(&mut self, mut unflushed: Vec<Settlement>) {
         let mut rewritten = 0;
 
-        // `write` sets the flag again if the database fails meanwhile.
-        while std::mem::take(&mut self.had_outage) {
+        // A further outage may undo this replay too.
+        loop {
+            let failed_before = self.failed_statements;
             unflushed = self.records.replayable(unflushed).await;
             for verdicts in unflushed.chunks(MAX_ROWS) {
                 rewritten += count_written(&self.write(verdicts).await);
+            }
+            if self.failed_statements == failed_before {
+                break;
             }
         }
 
@@ -177,14 +204,16 @@ impl Finalizer {
         let releases: Vec<_> = untried.iter().map(|it| it.settlement.clone()).collect();
 
         // Each row is written only if its lease version is unchanged (P4).
+        let failed_before = self.failed_statements;
         let finalized = self.write(&verdicts).await;
         let release_results = self.write(&releases).await;
         metrics::released(count_written(&release_results));
 
         // A crash of the database may have undone earlier successes, which commit asynchronously.
-        self.had_outage |= self.session.may_have_missed_a_crash();
-        if self.had_outage {
-            self.replay().await;
+        let has_reconnected = self.session.may_have_missed_a_crash();
+        if has_reconnected || self.failed_statements > failed_before {
+            let unflushed = self.unflushed.take();
+            self.replay(unflushed).await;
         }
         self.unflushed.add(verdicts, Instant::now());
 
@@ -285,7 +314,7 @@ impl Finalizer {
                 Err(error) if error.is_of_a_row() => return Err(error),
                 Err(error) => {
                     failures += 1;
-                    self.had_outage = true;
+                    self.failed_statements += 1;
                     repeated!(self.failed, warn, %error, failures, "write failed; retrying");
                     tokio::time::sleep(DATABASE_BACKOFF.full_jitter(failures)).await;
                 }
