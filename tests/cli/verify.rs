@@ -53,7 +53,7 @@ async fn verify_names_each_finding_and_its_remedy() {
         1 late: not a violation: it was committed after a later message was claimed; use `outbox_enqueue`, or serialize INSERTs per aggregate (`outbox migrate --order-guard`)
         1 sent again: not a violation: it was sent more than once, and the first time may have been in order; its consumer may have a duplicate
 
-        12 messages verified, 1 of them sent without a sequence number to compare
+        12 messages verified, 1 of them by the order of their claims
         stderr: outbox: 4 violations: apply the remedies in the report
         exit 1
         {"ok":false,"dead":0,"messages":12,"without_sequence":1,"findings":{"out_of_order":{"total":1,"first":[{"id":1,"aggregate_id":"order-1","later_id":2}]},"overtaken":{"total":1,"first":[{"id":3,"aggregate_id":"order-2","later_id":4}]},"orphan_lease":{"total":1,"first":[{"id":5,"aggregate_id":"order-3","later_id":null}]},"stranded_head":{"total":1,"first":[{"id":6,"aggregate_id":"order-4","later_id":null}]},"late":{"total":1,"first":[{"id":9,"aggregate_id":"order-7","later_id":10}]},"sent_again":{"total":1,"first":[{"id":11,"aggregate_id":"order-8","later_id":12}]}},"queue_changes":{"total":0,"first":[]}}

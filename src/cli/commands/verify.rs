@@ -90,12 +90,13 @@ fn text(
         parts.push(changes(queue_changes));
     }
 
-    let uncompared = match verified.without_sequence {
+    // Without a sequence number of the destination, the order of acceptance is unknown.
+    let by_claims = match verified.without_sequence {
         0 => String::new(),
-        count => format!(", {count} of them sent without a sequence number to compare"),
+        count => format!(", {count} of them by the order of their claims"),
     };
     let verdict = if verified.violations() + contradictions.total() == 0 { ": no violation" } else { "" };
-    parts.push(format!("{} verified{uncompared}{verdict}{}", messages(verified.messages), unsent(dead)));
+    parts.push(format!("{} verified{by_claims}{verdict}{}", messages(verified.messages), unsent(dead)));
     parts.join("\n\n")
 }
 
