@@ -26,14 +26,22 @@ fn a_small_demo_loses_and_reorders_nothing_and_says_so_in_its_last_line() {
     let output = demo().args(["--orders", "50"]).output().unwrap();
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{}\n{stdout}\n{stderr}", output.status);
-    let claimed = stdout.lines().find_map(|line| line.strip_prefix("  outbox_claimed_total "));
-    assert!(claimed.is_some_and(|claimed| claimed.parse::<u64>().unwrap() > 0), "{stdout}");
+    let peak = |metric: &str| -> f64 {
+        let value = stdout.lines().find_map(|line| line.trim_start().strip_prefix(metric));
+        value.unwrap_or_else(|| panic!("{stdout}")).trim().parse().unwrap()
+    };
+    // The leases of the paused and of the killed dispatcher last 8 s.
+    assert!(peak("outbox_oldest_pending_age_seconds") > 4.0, "{stdout}");
+    assert!(peak("outbox_gated_aggregates") >= 1.0, "{stdout}");
+    assert!(peak("outbox_lease_lost_total") >= 1.0, "{stdout}");
     assert!(stdout.contains("`make demo METRICS=1`"), "{stdout}");
 
     let booked = stdout.lines().filter_map(|line| line.split_once("enqueued at"));
     let booked: Vec<_> = booked.map(|(event_type, _)| event_type.trim()).collect();
     assert_eq!(booked, ["OrderPlaced", "PaymentAuthorized", "PaymentCaptured", "OrderShipped", "OrderClosed"]);
     assert_eq!(stderr.matches("SIGKILL to ").count(), 2, "{stderr}");
+    let steps = ["SIGSTOP to ", "SIGCONT to ", "the fence has refused "].map(|step| stderr.find(step));
+    assert!(steps[0].is_some() && steps.is_sorted(), "{stderr}");
 
     let last = stdout.lines().last().unwrap();
     let seconds = last

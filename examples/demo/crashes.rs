@@ -8,14 +8,11 @@ use sqlx::PgPool;
 use crate::board::Board;
 use crate::fleet::{Fleet, Kill};
 use crate::lifecycle::{LOCKED_ACCOUNT, STALLED_SEQ};
-use crate::verify;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Kills a dispatcher while it holds leases, shortly before half of the messages are sent.
+/// Kills a dispatcher while it holds leases.
 pub(crate) async fn of_dispatcher(dispatchers: &Fleet, pool: &PgPool, board: &Board) -> Result<Kill> {
-    verify::until_claimed(pool, board.expected() * 2 / 5).await?;
-
     let kill = dispatchers.kill_a_holder(None, pool, board).await?;
     board.say(&format!("SIGKILL to {}, while it has claimed {} of the messages", kill.name, kill.leases_left));
     Ok(kill)

@@ -1,4 +1,4 @@
-//! The replicas of the dispatcher or of the consumer, one of which is killed.
+//! The replicas of the dispatcher or of the consumer, and the signals that they get.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -14,9 +14,10 @@ use tokio::process::{Child, Command};
 use crate::board::Board;
 use crate::outbox::Outbox;
 use crate::queue::Queue;
-use crate::scrape::Scrape;
+use crate::relay::Relays;
 
-pub(crate) const DISPATCHERS: usize = 2;
+/// One is paused, one is killed, and one takes over from both.
+pub(crate) const DISPATCHERS: usize = 3;
 pub(crate) const CONSUMERS: usize = 2;
 
 /// Short, so that the killed one's messages are taken over soon. `outbox.toml` has the consumer's.
@@ -27,6 +28,8 @@ pub(crate) const RECOVERY: Duration = Duration::from_secs(10);
 const PUBLISH_TIMEOUT: &str = "4s";
 /// Few requests in flight make full ones: LocalStack answers them one after the other anyway.
 const CONCURRENCY: &str = "2";
+/// Short, so that the metrics show a gate that stands for only seconds.
+const SAMPLE_INTERVAL: &str = "1s";
 const ANY_PORT: &str = "127.0.0.1:0";
 
 /// A process finishes what is in flight before it ends.
@@ -44,6 +47,7 @@ struct Member {
     name: String,
     child: Child,
     log: PathBuf,
+    is_paused: bool,
 }
 
 /// How a process exited.
@@ -64,18 +68,29 @@ pub(crate) struct Kill {
     pub(crate) leases_left: i64,
 }
 
+pub(crate) fn dispatcher_name(index: usize) -> String {
+    format!("dispatcher-{}", index + 1)
+}
+
 impl Fleet {
-    /// Starts `outbox run` processes, and waits until they dispatch.
-    pub(crate) async fn dispatchers(outbox: &Outbox, queue: &Queue, logs: &Path, listen: &[String]) -> Result<Self> {
-        let members =
-            (0..DISPATCHERS).map(|index| {
-                let name = format!("dispatcher-{}", index + 1);
-                let mut command = outbox.command(&["run", "--queue-url", &queue.url, "--concurrency", CONCURRENCY]);
-                command
-                    .args(["--owner", &name, "--listen", listen.get(index).map_or(ANY_PORT, String::as_str)])
-                    .args(["--lease", LEASE, "--publish-timeout", PUBLISH_TIMEOUT]);
-                Member::start(name, command, logs)
-            });
+    /// Starts an `outbox run` process for each relay, and waits until they dispatch.
+    pub(crate) async fn dispatchers(
+        outbox: &Outbox,
+        queue: &Queue,
+        relays: &Relays,
+        logs: &Path,
+        listen: &[String],
+    ) -> Result<Self> {
+        let members = relays.endpoints.iter().enumerate().map(|(index, endpoint)| {
+            let name = dispatcher_name(index);
+            let mut command = outbox.command(&["run", "--queue-url", &queue.url, "--concurrency", CONCURRENCY]);
+            command
+                .args(["--owner", &name, "--listen", listen.get(index).map_or(ANY_PORT, String::as_str)])
+                .args(["--lease", LEASE, "--publish-timeout", PUBLISH_TIMEOUT, "--sample-interval", SAMPLE_INTERVAL])
+                .env("AWS_ENDPOINT_URL", endpoint)
+                .env_remove("AWS_ENDPOINT_URL_SQS");
+            Member::start(name, command, logs)
+        });
         Self::started(outbox, members.collect::<Result<_>>()?, "listen=").await
     }
 
@@ -108,15 +123,45 @@ impl Fleet {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Applies `change` to the member of this name.
+    fn with_member<T>(&self, name: &str, change: impl FnOnce(&mut Member) -> T) -> Result<T> {
+        let mut members = self.members();
+        members.iter_mut().find(|member| member.name == name).map(change).with_context(|| format!("{name} was killed"))
+    }
+
+    /// Sends SIGSTOP, and returns when the member's statements have ended.
+    pub(crate) async fn pause(&self, name: &str) -> Result<()> {
+        signal(self.set_paused(name, true)?, "STOP").await?;
+        tokio::time::sleep(SETTLE).await;
+        Ok(())
+    }
+
+    pub(crate) async fn resume(&self, name: &str) -> Result<()> {
+        signal(self.set_paused(name, false)?, "CONT").await
+    }
+
+    /// Returns the member's process id.
+    fn set_paused(&self, name: &str, is_paused: bool) -> Result<u32> {
+        let process_id = self.with_member(name, |member| {
+            member.is_paused = is_paused;
+            member.child.id()
+        })?;
+        process_id.with_context(|| format!("{name} has exited"))
+    }
+
+    /// What a member has logged so far.
+    pub(crate) fn log(&self, name: &str) -> Result<String> {
+        self.with_member(name, |member| member.logged())
+    }
+
     /// Kills a member that has leases: the one that has this aggregate, or else the most.
     ///
     /// It stops the process first, and reads what it holds then. A running one could finalize its last lease
     /// between the query and the kill, and the kill would prove nothing.
     pub(crate) async fn kill_a_holder(&self, aggregate: Option<&str>, pool: &PgPool, board: &Board) -> Result<Kill> {
         loop {
-            if let Some((name, pid)) = self.holder(aggregate, pool).await? {
-                signal(pid, "STOP").await?;
-                tokio::time::sleep(SETTLE).await;
+            if let Some(name) = self.holder(aggregate, pool).await? {
+                self.pause(&name).await?;
 
                 let leases_left = self.leases(&name, pool).await?;
                 if leases_left > 0 {
@@ -127,7 +172,7 @@ impl Fleet {
                     let (seconds, delivered_before) = (board.elapsed().as_secs_f64(), board.delivered().total());
                     return Ok(Kill { name, seconds, delivered_before, leases_left });
                 }
-                signal(pid, "CONT").await?;
+                self.resume(&name).await?;
             }
 
             if board.delivered().total() >= board.expected() - 1 {
@@ -137,24 +182,25 @@ impl Fleet {
         }
     }
 
-    /// The name and the process id of the member to kill. A lease owner is `NAME#SUFFIX`.
-    async fn holder(&self, aggregate: Option<&str>, pool: &PgPool) -> Result<Option<(String, u32)>> {
-        let owner: Option<String> = sqlx::query_scalar(AssertSqlSafe(format!(
-            "SELECT split_part(lease_owner, '#', 1) FROM {} WHERE status = 'processing'
+    /// The member to kill, which is not a paused one. A lease owner is `NAME#SUFFIX`.
+    async fn holder(&self, aggregate: Option<&str>, pool: &PgPool) -> Result<Option<String>> {
+        let running: Vec<_> = self.members().iter().filter(|it| !it.is_paused).map(|it| it.name.clone()).collect();
+
+        sqlx::query_scalar(AssertSqlSafe(format!(
+            "SELECT split_part(lease_owner, '#', 1) FROM {}
+             WHERE status = 'processing' AND split_part(lease_owner, '#', 1) = ANY ($2)
              GROUP BY 1 ORDER BY bool_or(aggregate_id = $1) DESC, count(*) DESC LIMIT 1",
             self.table
         )))
         .bind(aggregate)
+        .bind(running)
         .fetch_optional(pool)
         .await
-        .context("cannot query leases")?;
-
-        let members = self.members();
-        let member = members.iter().find(|member| Some(&member.name) == owner.as_ref());
-        Ok(owner.zip(member.and_then(|member| member.child.id())))
+        .context("cannot query leases")
     }
 
-    async fn leases(&self, name: &str, pool: &PgPool) -> Result<i64> {
+    /// The number of messages that are leased to this member.
+    pub(crate) async fn leases(&self, name: &str, pool: &PgPool) -> Result<i64> {
         sqlx::query_scalar(AssertSqlSafe(format!(
             "SELECT count(*) FROM {} WHERE status = 'processing' AND split_part(lease_owner, '#', 1) = $1",
             self.table
@@ -187,12 +233,15 @@ impl Fleet {
         Ok(())
     }
 
-    /// The metrics of the first dispatcher that still runs.
-    pub(crate) async fn scrape(&self) -> Result<Scrape> {
-        let first = self.members().first().map(|member| (member.name.clone(), member.logged()));
-        let (name, logged) = first.context("no process is left")?;
-        let address = logged.split_whitespace().find_map(|field| field.strip_prefix("listen="));
-        Scrape::of(&name, address.with_context(|| format!("{name} did not log its address"))?).await
+    /// The name of each member that is running, and where it serves its metrics.
+    pub(crate) fn addresses(&self) -> Result<Vec<(String, String)>> {
+        let with_address = |member: &Member| {
+            let logged = member.logged();
+            let address = logged.split_whitespace().find_map(|field| field.strip_prefix("listen="));
+            let address = address.with_context(|| format!("{} did not log its address", member.name))?;
+            Ok((member.name.clone(), address.to_owned()))
+        };
+        self.members().iter().filter(|member| !member.is_paused).map(with_address).collect()
     }
 
     /// Sends SIGTERM to all that still run, and waits for their end.
@@ -218,7 +267,7 @@ impl Member {
         let file = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
         let child =
             command.stdout(file.try_clone()?).stderr(file).spawn().with_context(|| format!("cannot start {name}"))?;
-        Ok(Self { name, child, log })
+        Ok(Self { name, child, log, is_paused: false })
     }
 
     fn logged(&self) -> String {

@@ -9,6 +9,7 @@ use sqlx::PgPool;
 use crate::board::Board;
 use crate::lifecycle::{LIFECYCLE, NEW_ACCOUNT, POISON_SEQ, REJECTED_SEQ};
 use crate::outbox::Outbox;
+use crate::scrape::Scraper;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
@@ -39,8 +40,9 @@ struct Gate {
     waiting: i64,
 }
 
-/// In the outbox: an event that SQS cannot accept.
-pub(crate) async fn skip_unsendable(outbox: &Outbox, board: &Board) -> Result<Story> {
+/// In the outbox: an event that SQS cannot accept. The operator learns of it from the metrics.
+pub(crate) async fn skip_unsendable(outbox: &Outbox, scraper: &Scraper, board: &Board) -> Result<Story> {
+    scraper.until_gate().await;
     let story = observe(outbox, board, board.poison, POISON_SEQ).await?;
     resolve(outbox, board, story, "skip", "bank text garbled; the shop was told by telephone").await
 }

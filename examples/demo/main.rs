@@ -1,12 +1,13 @@
 //! From orders to a ledger, with everything that goes wrong on a bad day: `make demo`.
 //!
 //! Eight producers write 200 orders of five events, and a credit to a merchant for each, in the
-//! transactions of their business changes. Two `outbox run` processes send them to a FIFO queue.
+//! transactions of their business changes. Three `outbox run` processes send them to a FIFO queue.
 //! Two replicas of a `Service` receive them, and book them in a ledger.
 //!
 //! One event is invalid for SQS, and an operator skips it. The consumer rejects another, and an
-//! operator retries it. Then a dispatcher and a consumer are killed with SIGKILL. At the end, the
-//! ledger is compared with the shop's books. Any difference gives exit status 1.
+//! operator retries it. One dispatcher is paused until it has lost its leases. Meanwhile another one
+//! and a consumer are killed with SIGKILL. At the end, the ledger is compared with the shop's books.
+//! Any difference gives exit status 1.
 //!
 //! Read `producers.rs` for a producer, `consumer.rs` for a consumer, and `scenario.rs` for the rest.
 
@@ -20,10 +21,12 @@ mod journal;
 mod ledger;
 mod lifecycle;
 mod outbox;
+mod pause;
 mod producers;
 mod progress;
 mod prometheus;
 mod queue;
+mod relay;
 mod report;
 mod scenario;
 mod scrape;
@@ -48,7 +51,7 @@ use queue::Queue;
 use report::Report;
 use scratch::Scratch;
 
-/// Messages through outbox, queue and inbox to a ledger, despite two crashes and two gates.
+/// Messages through outbox, queue and inbox to a ledger, despite a pause, two crashes and two gates.
 #[derive(Debug, Parser)]
 struct Args {
     /// Orders of five events each; a merchant gets one credit per order [default: 200, or 2000 with --flood]
@@ -87,12 +90,12 @@ async fn main() -> ExitCode {
 async fn demo(args: &Args) -> Result<Report> {
     let database_url = variable("DATABASE_URL")?;
     // The demo must not create its queue on AWS.
-    variable("AWS_ENDPOINT_URL")?;
+    let queue_endpoint = variable("AWS_ENDPOINT_URL")?;
     let program = Outbox::find()?;
     let mut signals = Signals::install()?;
     let prometheus = if args.metrics { Some(Prometheus::start().await?) } else { None };
     let scratch = Scratch::create(&database_url).await?;
-    let queue = match Queue::create(scratch.name()).await {
+    let queue = match Queue::create(scratch.name(), queue_endpoint).await {
         Ok(queue) => queue,
         Err(error) => return scratch.drop().await.and(Err(error)),
     };

@@ -13,20 +13,22 @@ use aws_sdk_sqs::types::QueueAttributeName::{
 pub(crate) struct Queue {
     client: Client,
     pub(crate) url: String,
+    /// `AWS_ENDPOINT_URL`.
+    pub(crate) endpoint: String,
 }
 
 impl Queue {
     /// Creates a queue of this run's own, so that the inbox receives nobody else's messages.
-    pub(crate) async fn create(run: &str) -> Result<Self> {
+    pub(crate) async fn create(run: &str, endpoint: String) -> Result<Self> {
         // LocalStack speaks HTTP
         let http = aws_smithy_http_client::Builder::new().build_http();
         let client = Client::new(&aws_config::from_env().http_client(http).load().await);
         let url = create(&client, &format!("{run}.fifo")).await?;
-        Ok(Self { client, url })
+        Ok(Self { client, url, endpoint })
     }
 
     pub(crate) async fn delete(&self) -> Result<()> {
-        let Self { client, url } = self;
+        let Self { client, url, .. } = self;
         client.delete_queue().queue_url(url).send().await.with_context(|| format!("cannot delete {url}"))?;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The result: a scrape, one order, a short table and one last line, or one JSON object.
+//! The result: three metrics, one order, a short table and one last line, or one JSON object.
 
 use std::process::ExitCode;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,8 @@ use crate::gate::Story;
 use crate::journal::{Entry, Latency};
 use crate::ledger::Ledger;
 use crate::lifecycle::{LIFECYCLE, POISON_SEQ, REJECTED_SEQ};
-use crate::scrape::Scrape;
+use crate::pause::Pause;
+use crate::scrape::Peaks;
 
 /// How many of a long list an error names.
 const SHOWN: usize = 5;
@@ -27,11 +28,23 @@ pub(crate) struct Side {
     pub(crate) dispatchers: Vec<End>,
 }
 
-impl Side {
-    /// Whether this side's gate or crash may have delayed the entry. Its own latency is no criterion.
-    fn disturbs(&self, entry: &Entry) -> bool {
-        let killed = Duration::from_secs_f64(self.kill.seconds);
-        entry.aggregate_id == self.gate.aggregate_id || entry.booked() >= killed && entry.written() <= killed + RECOVERY
+/// All that went wrong on purpose.
+#[derive(Serialize)]
+pub(crate) struct Incidents {
+    #[serde(flatten)]
+    pub(crate) outbox: Side,
+    pub(crate) inbox: Side,
+    pub(crate) pause: Pause,
+}
+
+impl Incidents {
+    /// Whether a gate, a crash or the pause may have delayed the entry. Its own latency is no criterion.
+    fn disturb(&self, entry: &Entry) -> bool {
+        let Self { outbox, inbox, pause } = self;
+        let was_gated = [outbox, inbox].iter().any(|side| entry.aggregate_id == side.gate.aggregate_id);
+
+        let stops = [outbox.kill.seconds, inbox.kill.seconds, pause.paused_seconds].map(Duration::from_secs_f64);
+        was_gated || stops.into_iter().any(|stop| entry.booked() >= stop && entry.written() <= stop + RECOVERY)
     }
 }
 
@@ -47,14 +60,13 @@ pub(crate) struct Report {
     latency_p50_ms: u128,
     latency_p99_ms: u128,
     undisturbed: Latency,
-    /// Of the messages that belong to a gated order, or were on their way during the recovery from a crash.
+    /// Of the messages that belong to a gated order, or were on their way during the recovery from a crash or the pause.
     disturbed: Latency,
     /// The entries of the order that was gated in the inbox.
     one_order: Vec<Entry>,
     #[serde(flatten)]
-    outbox: Side,
-    inbox: Side,
-    scrape: Scrape,
+    incidents: Incidents,
+    scrape: Peaks,
     /// Its URL, where one was asked for.
     prometheus: Option<String>,
     /// Empty if the demo shows what it promises.
@@ -66,16 +78,15 @@ impl Report {
         board: &Board,
         count: Count,
         ledger: Ledger,
-        outbox: Side,
-        inbox: Side,
-        scrape: Scrape,
+        incidents: Incidents,
+        scrape: Peaks,
         prometheus: Option<String>,
     ) -> Self {
         let entries = board.entries().clone();
         let all = Latency::of(&entries);
-        let (disturbed, undisturbed): (Vec<_>, Vec<_>) =
-            entries.iter().partition(|entry| outbox.disturbs(entry) || inbox.disturbs(entry));
-        let one_order = entries.iter().filter(|entry| entry.aggregate_id == inbox.gate.aggregate_id).cloned().collect();
+        let (disturbed, undisturbed): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| incidents.disturb(entry));
+        let gated_order = &incidents.inbox.gate.aggregate_id;
+        let one_order = entries.iter().filter(|entry| entry.aggregate_id == *gated_order).cloned().collect();
 
         let mut report = Self {
             orders: board.orders,
@@ -88,8 +99,7 @@ impl Report {
             undisturbed: Latency::of(undisturbed),
             disturbed: Latency::of(disturbed),
             one_order,
-            outbox,
-            inbox,
+            incidents,
             scrape,
             prometheus,
             problems: Vec::new(),
@@ -99,7 +109,7 @@ impl Report {
     }
 
     fn find_problems(&self, board: &Board) -> Vec<String> {
-        let Self { count, ledger, outbox, inbox, .. } = self;
+        let Self { count, ledger, incidents: Incidents { outbox, inbox, pause }, .. } = self;
         let told = board.committed.load(Ordering::Relaxed);
         let mut problems = count.problems();
         problems.extend(ledger.problems(count.delivered));
@@ -128,6 +138,10 @@ impl Report {
                 count.missing.len(),
                 count.missing.iter().take(SHOWN).collect::<Vec<_>>()
             ),
+        );
+        require(
+            pause.leases > 0 && self.scrape.lost_leases > 0.0,
+            format!("the fence refused no result of {}", pause.name),
         );
         for (Side { kill, gate, dispatchers }, seq) in [(outbox, POISON_SEQ), (inbox, REJECTED_SEQ)] {
             require(
@@ -176,7 +190,11 @@ impl Report {
             format!("  {:<17}  enqueued at {written:5.2} s, booked at {booked:5.2} s{remark}", entry.event_type)
         };
         let lines: Vec<_> = self.one_order.iter().map(line).collect();
-        format!("The ledger's entries of {}, in their order:\n{}", self.inbox.gate.aggregate_id, lines.join("\n"))
+        format!(
+            "The ledger's entries of {}, in their order:\n{}",
+            self.incidents.inbox.gate.aggregate_id,
+            lines.join("\n")
+        )
     }
 
     fn line(&self) -> String {
@@ -189,7 +207,7 @@ impl Report {
     }
 
     fn table(&self) -> Table {
-        let Self { count, ledger, outbox, inbox, .. } = self;
+        let Self { count, ledger, incidents: Incidents { outbox, inbox, pause }, .. } = self;
         let mut table = Table::new();
         table.load_style(presets::UTF8_BORDERS_ONLY);
         let mut row = |name: &str, value: String| {
@@ -206,7 +224,7 @@ impl Report {
 
         for (name, latency, which) in [
             ("latency", self.undisturbed, "undisturbed messages, from enqueue to ledger"),
-            ("disturbed", self.disturbed, "messages of a gated order or within 10 s of a crash"),
+            ("disturbed", self.disturbed, "messages of a gated order or within 10 s of a crash or the pause"),
         ] {
             let Latency { messages, p50_ms, p99_ms } = latency;
             if messages > 0 {
@@ -214,6 +232,14 @@ impl Report {
             }
         }
 
+        let Pause { name, paused_seconds, resumed_seconds, leases } = pause;
+        row(
+            "outbox pause",
+            format!(
+                "{name} from {paused_seconds:.1} s to {resumed_seconds:.1} s; its {leases} leases were taken over, \
+                 and its results refused"
+            ),
+        );
         for (name, Side { kill, gate, .. }, resolved) in [("outbox", outbox, "skipped"), ("inbox", inbox, "retried")] {
             row(
                 &format!("{name} crash"),

@@ -3,17 +3,21 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow};
+use sqlx::PgPool;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions};
 
 use crate::board::Board;
 use crate::count::Count;
-use crate::fleet::Fleet;
+use crate::fleet::{DISPATCHERS, Fleet, Kill};
 use crate::outbox::Outbox;
+use crate::pause::Pause;
 use crate::producers::{Pace, Shop};
 use crate::prometheus::Prometheus;
 use crate::queue::Queue;
-use crate::report::{Report, Side};
-use crate::{crashes, gate, journal, producers, verify};
+use crate::relay::Relays;
+use crate::report::{Incidents, Report, Side};
+use crate::scrape::Scraper;
+use crate::{crashes, gate, journal, pause, producers, verify};
 
 /// For the producers, the crashes and the checks.
 const CONNECTIONS: u32 = 12;
@@ -46,16 +50,18 @@ pub(crate) async fn run(
         board.say(&format!("Prometheus: {}", prometheus.url));
     }
 
-    let dispatchers = Fleet::dispatchers(&outbox, &queue, &logs, &targets.outbox).await?;
+    let relays = Relays::start(&queue.endpoint, DISPATCHERS).await?;
+    let scraper = Scraper::default();
+    let dispatchers = Fleet::dispatchers(&outbox, &queue, &relays, &logs, &targets.outbox).await?;
     let consumers = Fleet::consumers(&inbox, &queue, &logs, &targets.inbox).await?;
-    board.say(&format!("two dispatchers and two consumers run; their logs are in {}", logs.display()));
+    board.say(&format!("three dispatchers and two consumers run; their logs are in {}", logs.display()));
 
     let course = async {
-        let ((), skipped, retried, dispatcher_kill, consumer_kill) = tokio::try_join!(
+        let ((), skipped, retried, (pause, dispatcher_kill), consumer_kill) = tokio::try_join!(
             producers::run(Shop { pool: pool.clone(), board: Arc::clone(&board) }, pace),
-            gate::skip_unsendable(&outbox, &board),
+            gate::skip_unsendable(&outbox, &scraper, &board),
             gate::retry_rejected(&inbox, &pool, &board),
-            crashes::of_dispatcher(&dispatchers, &pool, &board),
+            disturb_dispatchers(&dispatchers, &relays, &pool, &board),
             crashes::of_consumer(&consumers, lock, &pool, &board),
         )?;
 
@@ -71,19 +77,20 @@ pub(crate) async fn run(
             board.say("waiting for the final scrape");
             prometheus.sees().await;
         }
-        anyhow::Ok((skipped, retried, dispatcher_kill, consumer_kill))
+        anyhow::Ok((skipped, retried, pause, dispatcher_kill, consumer_kill))
     };
-    let (skipped, retried, dispatcher_kill, consumer_kill) = tokio::select! {
+    let (skipped, retried, pause, dispatcher_kill, consumer_kill) = tokio::select! {
         // The processes come first: their error is the cause of all others.
         biased;
         error = dispatchers.unexpected_end() => Err(error),
         error = consumers.unexpected_end() => Err(error),
         Err(error) = journal::follow(ledger, |entry| board.record(entry)) => Err(error),
         () = board.show() => Err(anyhow!("the progress display ended")),
+        () = scraper.follow(&dispatchers) => Err(anyhow!("the scrapes ended")),
         ended = Box::pin(course) => ended,
     }?;
 
-    let scrape = dispatchers.scrape().await?;
+    let peaks = scraper.scrape(&dispatchers).await?;
     let sending = Side { kill: dispatcher_kill, gate: skipped, dispatchers: dispatchers.stop().await? };
     let receiving = Side { kill: consumer_kill, gate: retried, dispatchers: consumers.stop().await? };
 
@@ -95,9 +102,24 @@ pub(crate) async fn run(
     let count = Count::new(&rows, &board.tracker());
     pool.close().await;
 
-    let report = Report::new(&board, count, ledger, sending, receiving, scrape, prometheus.map(|it| it.url));
+    let incidents = Incidents { outbox: sending, inbox: receiving, pause };
+    let report = Report::new(&board, count, ledger, incidents, peaks, prometheus.map(|it| it.url));
     if report.problems.is_empty() {
         std::fs::remove_dir_all(&logs).with_context(|| format!("cannot remove {}", logs.display()))?;
     }
     Ok(report)
+}
+
+/// Shortly before half of the messages are sent, pauses one dispatcher and kills another.
+async fn disturb_dispatchers(
+    dispatchers: &Fleet,
+    relays: &Relays,
+    pool: &PgPool,
+    board: &Board,
+) -> Result<(Pause, Kill)> {
+    verify::until_claimed(pool, board.expected() * 2 / 5).await?;
+
+    let paused = pause::begin(dispatchers, relays, pool, board).await?;
+    let kill = crashes::of_dispatcher(dispatchers, pool, board).await?;
+    Ok((pause::end(paused, dispatchers, pool, board).await?, kill))
 }

@@ -1,34 +1,65 @@
-//! A few lines of what a dispatcher serves to Prometheus.
+//! Three of the metrics that the dispatchers serve to Prometheus.
 
 use std::fmt;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use serde::Serialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 
-const SHOWN: [&str; 5] = [
-    "outbox_claimed_total ",
-    "outbox_outcomes_total{class=\"published\"} ",
-    "outbox_claim_duration_seconds_count ",
-    "outbox_claim_duration_seconds_sum ",
-    "outbox_order_inversions_total ",
-];
+use crate::fleet::Fleet;
 
-#[derive(Serialize)]
-pub(crate) struct Scrape {
-    process: String,
-    lines: Vec<String>,
+const INTERVAL: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+const OLDEST_PENDING_AGE: &str = "outbox_oldest_pending_age_seconds";
+const GATES: &str = "outbox_gated_aggregates";
+const LOST_LEASES: &str = "outbox_lease_lost_total";
+
+/// The highest value of each metric at any dispatcher so far.
+#[derive(Clone, Copy, Default, Serialize)]
+pub(crate) struct Peaks {
+    oldest_pending_age_seconds: f64,
+    gates: f64,
+    pub(crate) lost_leases: f64,
 }
 
-impl Scrape {
-    pub(crate) async fn of(process: &str, address: &str) -> Result<Self> {
-        let response = get_metrics(address).await.with_context(|| format!("cannot scrape {process} at {address}"))?;
-        let line_of = |series| {
-            let line = response.lines().find(|line| line.starts_with(series));
-            line.map(str::to_owned).with_context(|| format!("{process} does not export {series}"))
-        };
-        Ok(Self { process: process.to_owned(), lines: SHOWN.into_iter().map(line_of).collect::<Result<_>>()? })
+#[derive(Default)]
+pub(crate) struct Scraper(watch::Sender<Peaks>);
+
+impl Scraper {
+    /// Scrapes for as long as it is polled.
+    pub(crate) async fn follow(&self, dispatchers: &Fleet) {
+        loop {
+            // A dispatcher can be killed or paused during a scrape.
+            let _failed = self.scrape(dispatchers).await;
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
+    /// Scrapes each running dispatcher once.
+    pub(crate) async fn scrape(&self, dispatchers: &Fleet) -> Result<Peaks> {
+        for (name, address) in dispatchers.addresses()? {
+            let response = tokio::time::timeout(TIMEOUT, get_metrics(&address)).await;
+            let metrics = response?.with_context(|| format!("cannot scrape {name} at {address}"))?;
+
+            let value = |metric| value(&metrics, metric).with_context(|| format!("{name} does not export {metric}"));
+            let (age, gates, lost_leases) = (value(OLDEST_PENDING_AGE)?, value(GATES)?, value(LOST_LEASES)?);
+            self.0.send_modify(|peaks| {
+                peaks.oldest_pending_age_seconds = peaks.oldest_pending_age_seconds.max(age);
+                peaks.gates = peaks.gates.max(gates);
+                peaks.lost_leases = peaks.lost_leases.max(lost_leases);
+            });
+        }
+        Ok(*self.0.borrow())
+    }
+
+    /// Waits until the metrics have shown a gate.
+    pub(crate) async fn until_gate(&self) {
+        // The sender lives as long as this scraper, so the wait cannot fail.
+        let _ = self.0.subscribe().wait_for(|peaks| peaks.gates > 0.0).await;
     }
 }
 
@@ -40,9 +71,15 @@ async fn get_metrics(address: &str) -> Result<String> {
     Ok(response)
 }
 
-impl fmt::Display for Scrape {
+fn value(metrics: &str, metric: &str) -> Option<f64> {
+    metrics.lines().find_map(|line| line.strip_prefix(metric)?.strip_prefix(' ')?.parse().ok())
+}
+
+impl fmt::Display for Peaks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "From /metrics of {}, which survived:", self.process)?;
-        self.lines.iter().try_for_each(|line| write!(f, "\n  {line}"))
+        writeln!(f, "The highest values on the dispatchers' /metrics:")?;
+        writeln!(f, "  {OLDEST_PENDING_AGE} {:.1}", self.oldest_pending_age_seconds)?;
+        writeln!(f, "  {GATES} {}", self.gates)?;
+        write!(f, "  {LOST_LEASES} {}", self.lost_leases)
     }
 }
