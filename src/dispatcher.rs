@@ -42,8 +42,7 @@ use self::tasks::recovery::LostClaims;
 use self::tasks::route_lease::RouteKeeper;
 use self::tasks::{Loops, bounds};
 use self::wakeup::Wakeup;
-use crate::consumers::healing;
-use crate::model::config::{ConfigError, DispatcherConfig, MIN_CONNECTIONS};
+use crate::model::config::{ConfigError, DispatcherConfig, DispatcherSettings, MIN_CONNECTIONS};
 use crate::publisher::{Destination, Publisher};
 use crate::store::Store;
 use crate::telemetry::health::Health;
@@ -77,14 +76,12 @@ pub use crate::compat::dispatcher::*;
 pub struct Dispatcher<P> {
     store: Store,
     publisher: P,
-    config: DispatcherConfig,
-    min_concurrency: u32,
+    settings: DispatcherSettings,
     health: Health,
     source_queues: Vec<Destination>,
     application: Arc<Application>,
     observer: Option<Observer>,
     inboxes: Option<InboxPublisher>,
-    heal_limit: Option<Duration>,
     left_types: Option<Vec<String>>,
     name: MetricsName,
 }
@@ -171,6 +168,12 @@ impl<P: Publisher> Dispatcher<P> {
     /// A setting is invalid (see [`DispatcherConfig::validate`]), or the store's pool allows fewer
     /// than 3 connections.
     pub fn new(store: Store, publisher: P, config: DispatcherConfig) -> Result<Self, ConfigError> {
+        Self::with_settings(store, publisher, config.into())
+    }
+
+    /// Like [`new`](Self::new), with the settings that `DispatcherConfig` lacks.
+    pub(crate) fn with_settings(store: Store, publisher: P, settings: DispatcherSettings) -> Result<Self, ConfigError> {
+        let config = &settings.config;
         let destinations = publisher.destinations();
         if !destinations.is_empty() && !destinations.iter().any(|to| publisher.has_deduplication_window(to)) {
             config.validate_without_window()?;
@@ -187,14 +190,12 @@ impl<P: Publisher> Dispatcher<P> {
             name: Scope::active().map_or_else(|| MetricsName::Derived(Label::of(&store)), MetricsName::Given),
             store: store.with_query_timeout(),
             publisher,
-            config,
-            min_concurrency: 1,
+            settings,
             health: Health::default(),
             source_queues: Vec::new(),
             application: Arc::default(),
             observer: None,
             inboxes: None,
-            heal_limit: Some(healing::DEFAULT_LIMIT),
             left_types: None,
         })
     }
@@ -219,8 +220,9 @@ impl<P: Publisher> Dispatcher<P> {
     /// stays between this and [`DispatcherConfig::concurrency`], and is fixed at that maximum if this
     /// is as high. A handler that throttles, as with a 429, still gets fewer. The default is 1.
     #[must_use]
-    pub fn min_concurrency(self, requests: u32) -> Self {
-        Self { min_concurrency: requests, ..self }
+    pub const fn min_concurrency(mut self, requests: u32) -> Self {
+        self.settings.min_concurrency = requests;
+        self
     }
 
     /// Names the queue from which a receiver in this process fills the inbox. Dispatchers warn if
@@ -244,11 +246,6 @@ impl<P: Publisher> Dispatcher<P> {
     /// Names the inboxes of the publisher's direct routes, so that each is independent of the others (P12).
     pub(crate) fn with_inboxes(self, inboxes: Option<InboxPublisher>) -> Self {
         Self { inboxes, ..self }
-    }
-
-    /// The longest loss of such an inbox that heals without an operator (P13). `None` turns healing off.
-    pub(crate) fn heal_limit(self, heal_limit: Option<Duration>) -> Self {
-        Self { heal_limit, ..self }
     }
 
     /// Calls `observe` with the verdict on each message that was tried. Publishing waits for it.
@@ -300,7 +297,7 @@ impl<P: Publisher> Dispatcher<P> {
 
     /// Creates the state that the stages and the background tasks share. It starts nothing.
     fn prepare(&self, mode: RunMode) -> (SharedState, Background) {
-        let config = &self.config;
+        let config = &self.settings.config;
         metrics::start(config.patience.max_attempts, config.sample_interval);
 
         let survey = match mode {
@@ -331,7 +328,7 @@ impl<P: Publisher> Dispatcher<P> {
             config: config.clone(),
             health: self.health.clone(),
             application: Arc::clone(&self.application),
-            destinations: Arc::new(Destinations::new(config, self.min_concurrency, &self.publisher)),
+            destinations: Arc::new(Destinations::new(&self.settings, &self.publisher)),
             queues,
             routes: Arc::new(routes),
             fan_out: self.inboxes.clone().map(fan_out),
@@ -345,7 +342,7 @@ impl<P: Publisher> Dispatcher<P> {
         };
 
         let source = source.map(str::to_owned);
-        (shared, Background { survey, inversion_check, record_reader, source, heal_limit: self.heal_limit })
+        (shared, Background { survey, inversion_check, record_reader, source, heal_limit: self.settings.heal_limit })
     }
 }
 

@@ -66,6 +66,7 @@ pub(crate) use histories::Histories;
 pub(crate) use observation::{Observation, Standing};
 pub(crate) use producer::Written;
 pub(crate) use selection::Selection;
+pub(crate) use sides::SettingNames;
 
 pub use crate::model::moment::Moment;
 pub use report::{Difference, Kind, Parties, Reason, Totals};
@@ -99,7 +100,7 @@ impl Reconciliation {
     /// # Errors
     /// One of them is missing or ambiguous, or a query failed.
     pub async fn start(producer: &Store, consumer: &Store, scope: Scope) -> Result<Self, ReconcileError> {
-        Self::start_described(producer, consumer, scope, Description::default()).await
+        Self::start_described(producer, consumer, scope, Description::default(), SettingNames::default()).await
     }
 
     /// Like [`start`](Self::start), with what the file and the operator say about the consumer.
@@ -108,9 +109,10 @@ impl Reconciliation {
         consumer: &Store,
         scope: Scope,
         description: Description,
+        setting_names: SettingNames,
     ) -> Result<Self, ReconcileError> {
         let candidates = Candidates::new(&scope);
-        let sides = Box::pin(Sides::open(producer, consumer, scope, description)).await?;
+        let sides = Box::pin(Sides::open(producer, consumer, scope, description, setting_names)).await?;
         let mut scans: Vec<_> = sides.scope.aggregates.iter().rev().map(|id| Scan::new(&sides, Some(id))).collect();
         if scans.is_empty() {
             scans.push(Scan::new(&sides, None));
@@ -281,7 +283,7 @@ impl Reconciliation {
     /// Like [`finish`](Self::finish), but records no metrics.
     async fn totals(mut self) -> Result<Totals, ReconcileError> {
         while self.step().await?.is_some() {}
-        let mut totals = self.tally.finish(&self.sides.parties)?;
+        let mut totals = self.tally.finish(&self.sides.parties, self.sides.setting_names.source)?;
         totals.warnings.extend(self.candidates.unused_filters());
         if self.sides.parties.inbox
             && inbox::is_unverified(&self.sides.consumer).await.map_err(ReconcileError::Consumer)?

@@ -50,6 +50,7 @@ pub(crate) enum Kind {
 
 /// What is true of every destination of one kind.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "each is true or false whatever the others are")]
 pub(crate) struct Traits {
     /// How its name starts.
     pub(crate) prefixes: &'static [&'static str],
@@ -64,6 +65,16 @@ pub(crate) struct Traits {
     pub(crate) batch: Batch,
     /// Whether `resend missing` may send there.
     pub(crate) accepts_resends: bool,
+    /// Whether consumers read its messages later, as from a queue or a topic.
+    pub(crate) is_broker: bool,
+    /// Whether it is a handler, which applies a message before it responds. An inbox has no other destinations.
+    pub(crate) is_handler: bool,
+    /// Whether it has quotas that `expected-rate` is compared with.
+    pub(crate) has_rate_quota: bool,
+    /// Whether only a reconciliation finds a message that is lost between it and an inbox.
+    pub(crate) needs_reconciliation: bool,
+    /// If a Rust service must leave it to the program, what the warning about that calls it.
+    pub(crate) only_in_program: Option<&'static str>,
 }
 
 /// What a request that fails can leave behind.
@@ -102,6 +113,11 @@ impl Kind {
                 deduplication_window: Some(DEDUPLICATION_WINDOW),
                 batch: Batch::Independent,
                 accepts_resends: true,
+                is_broker: true,
+                is_handler: false,
+                has_rate_quota: true,
+                needs_reconciliation: true,
+                only_in_program: None,
             },
             // A resend would reach every subscriber.
             Self::Sns => Traits { prefixes: &["arn:"], accepts_resends: false, ..Self::Sqs.traits() },
@@ -112,6 +128,11 @@ impl Kind {
                 deduplication_window: None,
                 batch: Batch::Atomic,
                 accepts_resends: true,
+                is_broker: false,
+                is_handler: false,
+                has_rate_quota: false,
+                needs_reconciliation: false,
+                only_in_program: None,
             },
             Self::Webhook => Traits {
                 prefixes: &[WEBHOOK_PREFIX],
@@ -121,6 +142,11 @@ impl Kind {
                 deduplication_window: None,
                 batch: Batch::Sequential,
                 accepts_resends: false,
+                is_broker: false,
+                is_handler: true,
+                has_rate_quota: false,
+                needs_reconciliation: false,
+                only_in_program: Some("a webhook"),
             },
             Self::Kafka => Traits {
                 prefixes: &[KAFKA_PREFIX],
@@ -129,6 +155,11 @@ impl Kind {
                 deduplication_window: None,
                 batch: Batch::Sequential,
                 accepts_resends: true,
+                is_broker: true,
+                is_handler: false,
+                has_rate_quota: false,
+                needs_reconciliation: false,
+                only_in_program: Some("Kafka"),
             },
         }
     }

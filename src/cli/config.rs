@@ -32,7 +32,7 @@ pub(super) fn system(cli: &Cli, matches: &ArgMatches) -> Result<System, BadUsage
         }
         return Ok(System::of_options(global.database.clone()));
     };
-    let file::File { mut services, mut parts } = file::read(&path)?;
+    let file::File { mut services, mut parts } = file::read(&path, "with --config")?;
     let selection = Selection::new(global.service.as_deref().map(bare), schema, &parts);
     selection.ensure_any(&parts)?;
     let mut selected: Vec<_> = parts.iter_mut().filter(|part| selection.has(part)).collect();

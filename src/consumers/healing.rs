@@ -42,9 +42,6 @@ pub(crate) mod verdict;
 #[cfg(feature = "cli")]
 pub(crate) use comparison::purged_before;
 
-/// The longest loss that heals without an operator, unless a setting says otherwise.
-pub(crate) const DEFAULT_LIMIT: Duration = Duration::from_mins(15);
-
 /// What one step has left to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {

@@ -17,7 +17,7 @@ use self::retries::{Finished, Retries, RetryBudget, RetryStart};
 use crate::message::Message;
 use crate::model::backoff::Backoff;
 use crate::model::bottleneck::{Bottleneck, Decrease, DecreaseCause, HandlerLoad};
-use crate::model::config::DispatcherConfig;
+use crate::model::config::DispatcherSettings;
 use crate::model::outcome::{Outcome, Trouble, without_response};
 use crate::model::reply::Reply;
 use crate::model::target::HoldKind;
@@ -141,10 +141,11 @@ fn since_epoch() -> Duration {
 
 impl Destinations {
     /// Registers those that the publisher knows in advance, so that their metrics exist.
-    pub(super) fn new(config: &DispatcherConfig, min_concurrency: u32, publisher: &impl Publisher) -> Self {
+    pub(super) fn new(settings: &DispatcherSettings, publisher: &impl Publisher) -> Self {
+        let config = &settings.config;
         let destinations = Self {
             pause: config.breaker,
-            min_concurrency,
+            min_concurrency: settings.min_concurrency,
             max_concurrency: config.concurrency,
             publish_timeout: config.publish_timeout,
             max_defer_age: config.patience.max_defer_age,
@@ -649,6 +650,7 @@ pub(super) mod tests {
     use super::*;
     use crate::dispatcher::capacity::tests::claimed_message;
     use crate::message::MessageId;
+    use crate::model::config::DispatcherConfig;
     use crate::model::outcome::Trouble;
     use crate::publisher::{Limits, RecordingPublisher};
 
@@ -681,7 +683,7 @@ pub(super) mod tests {
     }
 
     pub(in crate::dispatcher) fn destinations(publisher: &impl Publisher) -> Destinations {
-        Destinations::new(&DispatcherConfig { breaker: PAUSE, ..DispatcherConfig::default() }, 1, publisher)
+        Destinations::new(&DispatcherConfig { breaker: PAUSE, ..DispatcherConfig::default() }.into(), publisher)
     }
 
     /// Ends a request that had only this message.

@@ -113,6 +113,29 @@ impl Default for DispatcherConfig {
     }
 }
 
+/// All settings of a dispatcher. [`DispatcherConfig`] is public and exhaustive, so a new one goes here.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DispatcherSettings {
+    pub(crate) config: DispatcherConfig,
+    /// How many requests each handler can always take.
+    pub(crate) min_concurrency: u32,
+    /// The longest loss of a direct route's inbox that heals without an operator (P13). `None` turns
+    /// healing off.
+    pub(crate) heal_limit: Option<Duration>,
+}
+
+impl Default for DispatcherSettings {
+    fn default() -> Self {
+        Self { config: DispatcherConfig::default(), min_concurrency: 1, heal_limit: Some(Duration::from_mins(15)) }
+    }
+}
+
+impl From<DispatcherConfig> for DispatcherSettings {
+    fn from(config: DispatcherConfig) -> Self {
+        Self { config, ..Self::default() }
+    }
+}
+
 /// An invalid dispatcher setting. Each message includes a remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {

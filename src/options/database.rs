@@ -10,14 +10,14 @@ use anyhow::Context as _;
 use clap::Args;
 
 use crate::display::inbox;
-use crate::display::sentence::sentence;
+use crate::display::sentence::{sentence, with_causes};
 use crate::display::text::one_line;
 use crate::input::values::{bare, database_url};
 use crate::model::locator::{Locator, UrlSource};
 use crate::options::usage::BadUsage;
 use crate::publisher::Destination;
 use crate::schema::SchemaError;
-use crate::store::{Login, Store};
+use crate::store::{Login, Store, StoreError};
 use crate::transport::Kind;
 use crate::transport::inbox::{InboxName, Logins, members};
 use crate::transport::routing::Routing;
@@ -432,16 +432,16 @@ impl NewShardArgs {
             application: None,
         };
         let schema = database.schema.as_ref().map(|schema| format!(", schema {schema}")).unwrap_or_default();
-        let reworded = |error: &str| format!("new shard{schema}: {}", error.replace("DATABASE_URL", NEW_SHARD_URL));
-        Login::check_url(&database.url()?).map_err(|error| BadUsage::new(reworded(&error.to_string())))?;
+        let of_new_shard = |problem: String| format!("new shard{schema}: {problem}");
+        Login::check_url(&database.url()?).map_err(|error| BadUsage::new(of_new_shard(error.naming(NEW_SHARD_URL))))?;
+
         // A mistyped schema must not select another outbox.
         let login = database.login()?.without_schema_fallback();
-        let open = async {
-            let store = Store::log_in_by(login, CONNECTIONS).await?;
-            store.check_writable().await?;
-            schema::check_schema(&store).await?;
-            anyhow::Ok(store)
-        };
-        open.await.map_err(|error| anyhow::anyhow!(reworded(&sentence(&error))))
+        let failed = |error: StoreError| anyhow::anyhow!(of_new_shard(error.naming(NEW_SHARD_URL)));
+        let store = Store::log_in_by(login, CONNECTIONS).await.map_err(failed)?;
+        store.check_writable().await.map_err(failed)?;
+
+        schema::check_schema(&store).await.map_err(|error| anyhow::anyhow!(of_new_shard(with_causes(&error))))?;
+        Ok(store)
     }
 }

@@ -122,10 +122,8 @@ impl DispatchArgs {
     /// Reads the options and the files that they name. It continues after an invalid one.
     pub(crate) fn read(mut self, database: &DatabaseArgs) -> Setup {
         let mut invalid = InvalidOptions::default();
-        let min_concurrency = self.settings.min_concurrency;
-        let heal_limit = self.settings.heal_limit.0;
         let left_types = if self.routing.embedded_handler { LeftTypes::Embedded } else { LeftTypes::None };
-        let config = self.settings.config();
+        let settings = self.settings.settings();
 
         let routed =
             self.routing.add_debezium_routes(self.transports.kafka.debezium()).and_then(|()| self.routing.target());
@@ -146,7 +144,7 @@ impl DispatchArgs {
 
         let transports = routing.map(|routing| self.transports.transports(routing.clone(), inboxes));
         let transports = transports.and_then(|it| invalid.note("Kafka connection", it)).map(|transports| Transports {
-            publish_timeout: config.publish_timeout,
+            publish_timeout: settings.config.publish_timeout,
             expected_rate: self.expected_rate,
             sns_safe_attributes: self.sns_safe_attributes,
             #[cfg(feature = "webhook")]
@@ -166,9 +164,7 @@ impl DispatchArgs {
             login,
             database_connections: self.database_connections,
             source: self.source,
-            config,
-            min_concurrency,
-            heal_limit,
+            settings,
             target,
             transports,
             left_types,

@@ -2,10 +2,9 @@
 
 use clap::Args;
 
-use crate::consumers::healing;
 use crate::input::values::{Span, SpanOrOff, boolean, name, number};
 use crate::model::backoff::Backoff;
-use crate::model::config::DispatcherConfig;
+use crate::model::config::{DispatcherConfig, DispatcherSettings};
 use crate::model::outcome::Patience;
 use crate::registry::default_owner;
 
@@ -53,8 +52,8 @@ pub(crate) struct SettingsArgs {
     concurrency: u32,
     /// Requests that a handler can always take at once, however slow they are; a 429 still lowers that
     #[arg(long, env = "OUTBOX_MIN_CONCURRENCY", hide_env_values = true, value_name = "REQUESTS")]
-    #[arg(value_parser = number, default_value_t = 1)]
-    pub(crate) min_concurrency: u32,
+    #[arg(value_parser = number, default_value_t = DispatcherSettings::default().min_concurrency)]
+    min_concurrency: u32,
     /// Maximum interval between polls when idle
     #[arg(long, env = "OUTBOX_POLL_INTERVAL", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.poll_interval)), allow_hyphen_values = true)]
@@ -107,8 +106,8 @@ pub(crate) struct SettingsArgs {
         value_name = "DURATION",
         allow_hyphen_values = true
     )]
-    #[arg(value_parser = SpanOrOff::any, default_value_t = SpanOrOff(Some(healing::DEFAULT_LIMIT)))]
-    pub(crate) heal_limit: SpanOrOff,
+    #[arg(value_parser = SpanOrOff::any, default_value_t = SpanOrOff(DispatcherSettings::default().heal_limit))]
+    heal_limit: SpanOrOff,
     /// How long shutdown waits for in-flight requests and the database
     #[arg(long, env = "OUTBOX_SHUTDOWN_GRACE", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::any, default_value_t = Span(default(|c| c.shutdown_grace)), allow_hyphen_values = true)]
@@ -117,8 +116,8 @@ pub(crate) struct SettingsArgs {
 
 impl SettingsArgs {
     /// The settings; not validated yet.
-    pub(crate) fn config(self) -> DispatcherConfig {
-        DispatcherConfig {
+    pub(crate) fn settings(self) -> DispatcherSettings {
+        let config = DispatcherConfig {
             owner: self.owner.unwrap_or_else(default_owner),
             batch_size: self.batch_size,
             batch_bytes: self.batch_bytes,
@@ -138,6 +137,7 @@ impl SettingsArgs {
             sample_interval: self.sample_interval.0,
             retention: self.retention.map(|retention| retention.0),
             shutdown_grace: self.shutdown_grace.0,
-        }
+        };
+        DispatcherSettings { config, min_concurrency: self.min_concurrency, heal_limit: self.heal_limit.0 }
     }
 }

@@ -28,10 +28,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<String> {
     }
     let url = decoded(&bytes).and_then(|text| only_url(text).map_err(str::to_owned));
     let url = url.map_err(|reason| BadUsage::new(format!("{file} {reason}")))?;
-    // its sentence is about the variable
-    Login::check_url(url).map_err(|error| {
-        BadUsage::new(error.to_string().replacen("DATABASE_URL", &format!("the database URL in {file}"), 1))
-    })?;
+    Login::check_url(url).map_err(|error| BadUsage::new(error.naming(&format!("the database URL in {file}"))))?;
     Ok(url.to_owned())
 }
 

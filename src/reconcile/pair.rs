@@ -10,6 +10,7 @@ use super::findings::Findings;
 use super::progress::{Progress, ServerIds, ShortComparison};
 use super::report::{Parties, Reason, Totals};
 use super::scope::Scope;
+use super::sides::SettingNames;
 use super::{ReconcileError, Reconciliation, server};
 use crate::inbox::subscription::{self, Subscription};
 use crate::inspect::surroundings::Surroundings;
@@ -138,8 +139,8 @@ impl Pair {
             Ok(consumer) => Ok(Stores { producer, consumer }),
             Err(error) => {
                 producer.close().await;
-                let text = format!("the consumer's database: {error}");
-                Err(ReconcileError::Mismatch(text.replace(" DATABASE_URL", &format!(" {}", self.consumer_setting))))
+                let problem = error.naming(&self.consumer_setting);
+                Err(ReconcileError::Mismatch(format!("the consumer's database: {problem}")))
             }
         }
     }
@@ -157,17 +158,16 @@ impl Pair {
     pub(crate) async fn start(&self, stores: &Stores) -> Result<Reconciliation, ReconcileError> {
         let file = self.declared.as_ref().and_then(|declared| declared.routes.clone());
         let description = Description { file, ..Description::default() };
-        let started =
-            Reconciliation::start_described(&stores.producer, &stores.consumer, self.scope.clone(), description).await;
 
-        match started {
-            // Those options are only for a comparison without a description.
-            Err(ReconcileError::Mismatch(problem)) if self.declared.is_some() => {
-                let remedy = format!("{}, and that its login has the reader role of the inbox", self.consumer_setting);
-                Err(ReconcileError::Mismatch(problem.replace("CONSUMER_DATABASE_URL and --consumer-schema", &remedy)))
-            }
-            started => started,
+        // With a description, the command has no options for the consumer's database.
+        let mut names = SettingNames::default();
+        if self.declared.is_some() {
+            names.consumer_database =
+                format!("{}, and that its login has the reader role of the inbox", self.consumer_setting);
         }
+
+        Reconciliation::start_described(&stores.producer, &stores.consumer, self.scope.clone(), description, names)
+            .await
     }
 
     /// Ends that comparison. With `follows_up`, a later one judges the messages that are in flight.

@@ -16,6 +16,26 @@ use crate::{consumers, inbox, inspect, schema};
 /// Stands for the legacy form, whose marks have no consumer name.
 const LEGACY: &str = "outbox_consume";
 
+/// What errors call the settings that describe the consumer. The default is that of `outbox reconcile`.
+#[derive(Debug)]
+pub(crate) struct SettingNames {
+    /// Its URL and its schema.
+    pub(crate) consumer_database: String,
+    /// The name in its marks.
+    pub(crate) consumer_name: &'static str,
+    pub(crate) source: &'static str,
+}
+
+impl Default for SettingNames {
+    fn default() -> Self {
+        Self {
+            consumer_database: "CONSUMER_DATABASE_URL and --consumer-schema".to_owned(),
+            consumer_name: "--consumer",
+            source: "--source",
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Sides {
     pub(super) producer: Store,
@@ -29,6 +49,7 @@ pub(super) struct Sides {
     pub(super) at_producer: Period,
     pub(super) at_consumer: Period,
     pub(super) is_producer_standby: bool,
+    pub(super) setting_names: SettingNames,
 }
 
 impl Sides {
@@ -37,6 +58,7 @@ impl Sides {
         consumer: &Store,
         scope: Scope,
         description: Description,
+        setting_names: SettingNames,
     ) -> Result<Self, ReconcileError> {
         let [producer, consumer] = [producer, consumer].map(|store| store.clone().with_query_timeout());
         check_outbox(&producer).await?;
@@ -58,10 +80,10 @@ impl Sides {
             Table::Legacy
         } else {
             place.others = theirs.consumer_schemas;
-            return Err(not_found("an inbox or marks", &place, "CONSUMER_DATABASE_URL and --consumer-schema"));
+            return Err(not_found("an inbox or marks", &place, &setting_names.consumer_database));
         };
 
-        let name = consumer_name(&consumer, table, scope.consumer.as_deref()).await?;
+        let name = consumer_name(&consumer, table, scope.consumer.as_deref(), setting_names.consumer_name).await?;
         let inbox = table == Table::Inbox;
 
         let subscription =
@@ -88,6 +110,7 @@ impl Sides {
             subscription,
             expectation,
             parties,
+            setting_names,
         })
     }
 
@@ -96,7 +119,7 @@ impl Sides {
         if self.scope.consumer.is_some() || found.is_empty() || found == self.subject.consumer {
             return Ok(());
         }
-        Err(ambiguous(&[self.subject.consumer.clone(), found.to_owned()]))
+        Err(ambiguous(&[self.subject.consumer.clone(), found.to_owned()], self.setting_names.consumer_name))
     }
 }
 
@@ -139,16 +162,22 @@ async fn check_outbox(producer: &Store) -> Result<(), ReconcileError> {
     Ok(schema::check_schema(producer).await?)
 }
 
-async fn consumer_name(consumer: &Store, table: Table, wanted: Option<&str>) -> Result<String, ReconcileError> {
+/// `wanted` is the value of `setting`.
+async fn consumer_name(
+    consumer: &Store,
+    table: Table,
+    wanted: Option<&str>,
+    setting: &str,
+) -> Result<String, ReconcileError> {
     match (table, wanted) {
         (Table::Inbox | Table::Legacy, None) | (Table::Marks | Table::Legacy, Some(LEGACY)) => Ok(String::new()),
         (Table::Inbox | Table::Legacy, Some(_)) => {
-            Err(Mismatch("an inbox or a table of legacy marks has no consumer names: omit --consumer".to_owned()))
+            Err(Mismatch(format!("an inbox or a table of legacy marks has no consumer names: omit {setting}")))
         }
         (Table::Marks, Some(name)) => Ok(name.to_owned()),
         (Table::Marks, None) => {
             let mut names = consumer::consumers(consumer).await.map_err(Consumer)?;
-            if names.len() > 1 { Err(ambiguous(&names)) } else { Ok(names.pop().unwrap_or_default()) }
+            if names.len() > 1 { Err(ambiguous(&names, setting)) } else { Ok(names.pop().unwrap_or_default()) }
         }
     }
 }
@@ -161,9 +190,9 @@ fn not_found(what: &str, place: &Surroundings, settings: &str) -> ReconcileError
     Mismatch(format!("cannot find {what} in {}: check {settings}{others}", place.place()))
 }
 
-fn ambiguous(names: &[String]) -> ReconcileError {
+fn ambiguous(names: &[String], setting: &str) -> ReconcileError {
     let names: Vec<_> = names.iter().map(|name| shown(name)).collect();
-    Mismatch(format!("the marks belong to several consumers ({}): select one with --consumer", names.join(", ")))
+    Mismatch(format!("the marks belong to several consumers ({}): select one with {setting}", names.join(", ")))
 }
 
 const fn shown(name: &str) -> &str {

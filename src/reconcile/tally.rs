@@ -81,13 +81,14 @@ impl Tally {
         kind
     }
 
-    pub(super) fn finish(self, Parties { source, consumer, .. }: &Parties) -> Result<Totals, ReconcileError> {
+    pub(super) fn finish(self, parties: &Parties, source_setting: &str) -> Result<Totals, ReconcileError> {
+        let Parties { source, consumer, .. } = parties;
         let mut totals = self.totals;
 
         if let Some((count, other)) = self.under_other_source {
             let problem = format!(
                 "the consumer has {count} of the missing ids under source {other:?} instead of {source:?}: \
-                 if that is this outbox, a resend would apply them twice, so pass that name as --source"
+                 if that is this outbox, a resend would apply them twice, so pass that name as {source_setting}"
             );
             // A few equal ids can be a coincidence between two outboxes.
             if !self.has_records && count > totals.missing / 2 {

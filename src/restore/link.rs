@@ -15,7 +15,7 @@ use crate::model::event_type::unversioned;
 use crate::model::locator::Locator;
 use crate::reconcile::{
     Coverage, Description, Difference, FileLink, Histories, Kind, Observation, ReconcileError, Reconciliation, Scope,
-    Standing, Totals, Written,
+    SettingNames, Standing, Totals, Written,
 };
 use crate::store::{Store, failed};
 
@@ -93,7 +93,8 @@ impl Link {
             destinations: self.filter.destinations.clone(),
             aggregate_types: self.filter.aggregate_types.clone(),
         };
-        let started = Reconciliation::start_described(&self.producer, &self.consumer, scope, description).await;
+        let names = self.setting_names();
+        let started = Reconciliation::start_described(&self.producer, &self.consumer, scope, description, names).await;
 
         let mut reconciliation = started.map_err(|error| self.failed(&error))?;
         if self.scheduled.is_some() {
@@ -178,16 +179,19 @@ impl Link {
         Ok(Comparison { survey, totals, unknown, once_discarded })
     }
 
-    /// The remedies of a reconciliation name the options of its own command.
-    pub(super) fn failed(&self, error: &ReconcileError) -> RestoreError {
-        if self.syntax == Syntax::Options {
-            return at(&self.subject)(error);
+    /// What the errors of a reconciliation call the settings of this command.
+    fn setting_names(&self) -> SettingNames {
+        match self.syntax {
+            Syntax::Options => SettingNames::default(),
+            Syntax::KeysOf(_) => SettingNames {
+                consumer_database: "its URL and `schema=`".to_owned(),
+                consumer_name: "`name=`",
+                source: "`source=`",
+            },
         }
-        let keys = [
-            ("CONSUMER_DATABASE_URL and --consumer-schema", "its URL and `schema=`"),
-            ("--consumer", "`name=`"),
-            ("--source", "`source=`"),
-        ];
-        at(&self.subject)(keys.iter().fold(error.to_string(), |text, (option, key)| text.replace(option, key)))
+    }
+
+    pub(super) fn failed(&self, error: &ReconcileError) -> RestoreError {
+        at(&self.subject)(error)
     }
 }

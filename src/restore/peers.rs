@@ -132,7 +132,7 @@ async fn connect(peer: &Peer, schema: Option<&str>, subject: &str) -> Result<Sto
     // A name must never lead to another schema's outbox.
     let login = schema.into_iter().fold(peer.login.clone().without_schema_fallback(), Login::in_schema);
     let opened = Store::log_in_by(login, 1).await;
-    opened.map_err(|error| at(subject)(error.to_string().replace("DATABASE_URL", "its database URL")))
+    opened.map_err(|error| at(subject)(error.naming("its database URL")))
 }
 
 /// The indexes of the inboxes or outboxes that a service can belong to.

@@ -11,6 +11,7 @@ use crate::display::sentence::with_causes;
 use crate::inbox::receiving::{ReceiverError, check_storing};
 use crate::inbox::subscription;
 use crate::model::check::{Check, State};
+use crate::model::config::DispatcherSettings;
 use crate::registry::agreement::{check_embedded_handler, check_route_conflicts};
 use crate::registry::shared_inbox::check_shared_inbox;
 use crate::schema::SchemaError;
@@ -93,7 +94,7 @@ impl Setup {
 
     /// The findings that need neither the database nor a destination.
     pub(crate) fn check_settings(&self) -> Vec<Check> {
-        let Self { config, min_concurrency, .. } = self;
+        let DispatcherSettings { config, min_concurrency, .. } = &self.settings;
         let has_window = |routing: &Routing| routing.has(|kind| kind.traits().deduplication_window.is_some());
         let mut checks =
             if self.routing().is_some_and(has_window) { config.checks() } else { config.checks_without_window() };
@@ -165,7 +166,7 @@ impl Setup {
         let mut is_unavailable = false;
 
         // Each step needs what the earlier ones have checked, and would only repeat their problem.
-        if has_no_problem(&checks) && self.config.retention.is_some() {
+        if has_no_problem(&checks) && self.settings.config.retention.is_some() {
             checks.push(inspect::check_retention(&store).await);
         }
         if has_no_problem(&checks) {

@@ -13,7 +13,7 @@ use crate::dispatcher::application::Application;
 use crate::dispatcher::{Dispatcher, DispatcherError, Summary, maintain};
 use crate::inbox::receiving::ReceiverError;
 use crate::inbox::{Received, discards};
-use crate::model::config::DispatcherConfig;
+use crate::model::config::{DispatcherConfig, DispatcherSettings};
 use crate::store::Store;
 use crate::telemetry::health::Health;
 use crate::transport::client::{AnyClient, Clients};
@@ -88,14 +88,15 @@ impl Part {
         let has_clients = !clients.is_empty();
         let connections = Connections { store: store.clone(), clients: Clients::new(clients) };
 
-        let config = DispatcherConfig {
-            wake_up: setup.config.wake_up && !store.is_pooled(),
+        let mut settings = setup.settings.clone();
+        settings.config.wake_up &= !store.is_pooled();
+        if lines.is_some() {
             // Lines are written one at a time anyway, and so keep the order of the claim.
-            concurrency: if lines.is_some() { 1 } else { setup.config.concurrency },
-            ..setup.config.clone()
-        };
+            settings.config.concurrency = 1;
+        }
+        let config = settings.config.clone();
         let dispatcher =
-            if has_clients { Some(Box::new(dispatcher(&setup, &connections, config.clone()).await?)) } else { None };
+            if has_clients { Some(Box::new(dispatcher(&setup, &connections, settings).await?)) } else { None };
 
         let health = dispatcher.as_deref().map(Dispatcher::health).unwrap_or_default();
         if setup.host.service().is_some() {
@@ -165,14 +166,12 @@ impl Part {
 async fn dispatcher(
     setup: &Setup,
     Connections { store, clients }: &Connections,
-    config: DispatcherConfig,
+    settings: DispatcherSettings,
 ) -> Result<Dispatcher<Clients>, StartupFailed> {
     let left_types = setup.left_types(store).await.map_err(|error| StartupFailed::because(Cause::Database, &error))?;
-    let dispatcher = Dispatcher::new(store.clone(), clients.clone(), config)
+    let dispatcher = Dispatcher::with_settings(store.clone(), clients.clone(), settings)
         .map_err(|error| StartupFailed::because(Cause::Usage, &error))?
-        .min_concurrency(setup.min_concurrency)
         .with_inboxes(clients.find())
-        .heal_limit(setup.heal_limit)
         .sharing_outbox(left_types)
         .source_queues(setup.source_queues());
 

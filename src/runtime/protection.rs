@@ -10,7 +10,6 @@ use crate::model::check::{CHECK_TIMEOUT, Check};
 use crate::model::warning::Warning;
 use crate::reconcile::schedule;
 use crate::store::Store;
-use crate::transport::Kind;
 
 /// The warnings that the part does not ignore.
 pub(crate) async fn protection_checks(setup: &Setup, store: &Store) -> Vec<Check> {
@@ -36,7 +35,7 @@ async fn depends_on_its_commits(setup: &Setup, store: &Store) -> bool {
 /// For a service without a file. With one, the check of the whole file finds this.
 async fn check_reconciliation(setup: &Setup, store: &Store) -> Option<Check> {
     let service = setup.host.service().filter(|service| !service.has_own_schedules)?;
-    setup.routing().filter(|routing| routing.has(|kind| matches!(kind, Kind::Sqs | Kind::Sns)))?;
+    setup.routing().filter(|routing| routing.has(|kind| kind.traits().needs_reconciliation))?;
     if schedule::is_running(store).await.ok()? {
         return None;
     }

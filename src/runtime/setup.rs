@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::host::Host;
-use crate::consumers::healing;
 use crate::inbox::receiving::VISIBILITY_TIMEOUT;
 use crate::inspect::check::budget::{PlannedPool, PoolUser};
 use crate::model::check::Check;
-use crate::model::config::DispatcherConfig;
+use crate::model::config::DispatcherSettings;
 use crate::model::warning::Warning;
 use crate::publisher::Destination;
 use crate::store::Login;
@@ -34,10 +33,7 @@ pub(crate) struct Setup {
     pub(crate) database_connections: u32,
     /// Replaces the stored source.
     pub(crate) source: Option<String>,
-    pub(crate) config: DispatcherConfig,
-    pub(crate) min_concurrency: u32,
-    /// `None` turns healing off.
-    pub(crate) heal_limit: Option<Duration>,
+    pub(crate) settings: DispatcherSettings,
     pub(crate) target: Option<DeliveryTarget>,
     /// Also `None` without routes.
     pub(crate) transports: Option<Transports>,
@@ -97,17 +93,15 @@ impl Queues {
 }
 
 impl Setup {
-    /// A part with the default settings, and without routes or receivers.
-    pub(crate) fn new(host: Host, login: Login, config: DispatcherConfig) -> Self {
+    /// A part without routes or receivers.
+    pub(crate) fn new(host: Host, login: Login, settings: DispatcherSettings) -> Self {
         Self {
             host,
             invalid_options: Vec::new(),
             login: Some(login),
             database_connections: CONNECTIONS,
             source: None,
-            config,
-            min_concurrency: 1,
-            heal_limit: Some(healing::DEFAULT_LIMIT),
+            settings,
             target: Some(DeliveryTarget::Embedded),
             transports: None,
             left_types: LeftTypes::None,
@@ -154,7 +148,7 @@ impl Setup {
     /// The pools that the dispatcher and its direct routes open.
     pub(crate) fn pools(&self) -> Vec<PlannedPool> {
         let pool = |login: &Login, size, user| PlannedPool { login: login.clone(), size, user };
-        let dispatcher = PoolUser::Dispatcher { listens: self.config.wake_up };
+        let dispatcher = PoolUser::Dispatcher { listens: self.settings.config.wake_up };
         let mut pools: Vec<_> = self.login.iter().map(|login| pool(login, self.pool_size(), dispatcher)).collect();
 
         if let Some(inboxes) = self.transports.as_ref().and_then(|transports| transports.inboxes.as_ref()) {

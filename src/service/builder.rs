@@ -14,10 +14,9 @@ use super::functions::Functions;
 use super::outbox::Outbox;
 use super::schedule::ReconcileSchedule;
 use super::tx::{self, EventFn};
-use crate::consumers::healing;
 use crate::inbox::handler::report::ErrorHook;
 use crate::inbox::handler::{HandlerError, Sharing};
-use crate::model::config::DispatcherConfig;
+use crate::model::config::{DispatcherConfig, DispatcherSettings};
 use crate::model::setting::database_url;
 use crate::model::warning::Warning;
 use crate::store::{Login, Store};
@@ -48,9 +47,7 @@ pub struct Service {
     pub(super) listen: Option<String>,
     #[cfg(feature = "monitoring")]
     pub(super) probes: super::probes::Probes,
-    pub(super) config: DispatcherConfig,
-    pub(super) min_concurrency: u32,
-    pub(super) heal_limit: Option<Duration>,
+    pub(super) settings: DispatcherSettings,
     pub(super) sharing: Sharing,
     pub(super) schedules: Vec<ReconcileSchedule>,
     pub(super) ignored_warnings: Vec<Warning>,
@@ -96,9 +93,7 @@ impl Service {
             listen: None,
             #[cfg(feature = "monitoring")]
             probes: super::probes::Probes::default(),
-            config: DispatcherConfig::default(),
-            min_concurrency: 1,
-            heal_limit: Some(healing::DEFAULT_LIMIT),
+            settings: DispatcherSettings::default(),
             sharing: Sharing::Request,
             schedules: Vec::new(),
             ignored_warnings: Vec::new(),
@@ -251,22 +246,24 @@ impl Service {
 
     /// Deletes messages that have been done for this long. By default, they are kept.
     pub const fn retention(mut self, retention: Duration) -> Self {
-        self.config.retention = Some(retention);
+        self.settings.config.retention = Some(retention);
         self
     }
 
     /// States how many functions can always run at once. Set it if they call a provider inside their
     /// transaction, whose slowness would look like a full pool. [`Functions::on_remote`] does not need it. See
     /// [`Dispatcher::min_concurrency`](crate::Dispatcher::min_concurrency).
-    pub fn min_concurrency(self, calls: u32) -> Self {
-        Self { min_concurrency: calls, ..self }
+    pub const fn min_concurrency(mut self, calls: u32) -> Self {
+        self.settings.min_concurrency = calls;
+        self
     }
 
     /// Sets the longest loss that an inbox of a direct route gets again without an operator (P13). The
     /// default is 15 minutes. With zero, the inbox waits for `outbox restore` after any loss. `None` turns
     /// healing off, as for a staging copy. A loss lasts until the inbox's former server last answered.
-    pub fn heal_limit(self, limit: Option<Duration>) -> Self {
-        Self { heal_limit: limit, ..self }
+    pub const fn heal_limit(mut self, limit: Option<Duration>) -> Self {
+        self.settings.heal_limit = limit;
+        self
     }
 
     /// Compares the outbox with a consumer's inbox on a schedule, so that a message which is lost behind SQS or
@@ -315,7 +312,7 @@ impl Service {
     /// Changes the settings of both dispatchers. `publish_timeout` is also the timeout of a function,
     /// unless [`inbox_timeout`](Self::inbox_timeout) sets that.
     pub fn configure(mut self, change: impl FnOnce(&mut DispatcherConfig)) -> Self {
-        change(&mut self.config);
+        change(&mut self.settings.config);
         self
     }
 

@@ -74,7 +74,7 @@ impl Service {
     /// The timeouts keep a request that hangs from holding its aggregate's lock.
     #[expect(clippy::disallowed_methods, reason = "the timeouts must be set before the statement starts")]
     async fn begin_with_timeouts(&self, schema: &str) -> Result<PgTransaction<'static>, sqlx::Error> {
-        let milliseconds = self.config.publish_timeout.as_millis().to_string();
+        let milliseconds = self.settings.config.publish_timeout.as_millis().to_string();
         let begin = |file: &str| {
             let timeouts = in_schema(&file.replace("{timeout}", &milliseconds), schema);
             self.pool.begin_with(AssertSqlSafe(format!("BEGIN ISOLATION LEVEL READ COMMITTED; {timeouts}")))

@@ -14,7 +14,7 @@ use super::error::{Error, ErrorKind};
 use crate::display::sentence::safe;
 use crate::inbox;
 use crate::inbox::handler::Handler;
-use crate::model::config::{DispatcherConfig, MAX_LONG_LEASE};
+use crate::model::config::MAX_LONG_LEASE;
 use crate::publisher::{Publisher as _, SelectedEventType};
 use crate::reconcile::pair::Verdict;
 use crate::runtime::checks::Cause;
@@ -136,15 +136,16 @@ impl Service {
         } else if !is_dev && matches!(has_dispatcher, Ok(false)) {
             warn!("nothing dispatches the service's outbox: give the service a route, or start the program");
             // Its metrics let the messages raise an alert. A login that only enqueues cannot report them.
-            let config = DispatcherConfig { retention: None, ..outbox.config.clone() };
-            parts.extend(self.part(Setup { config, ..outbox }).await.ok());
+            let mut reporting = outbox;
+            reporting.settings.config.retention = None;
+            parts.extend(self.part(reporting).await.ok());
         }
 
         if let Some(schema) = self.inbox() {
             let mut inbox = self.inbox_setup(schema, is_dev).map_err(misconfigured)?;
             if let Some(timeout) = self.inbox_timeout {
-                inbox.config.publish_timeout = timeout;
-                inbox.config.fit_to_timeout();
+                inbox.settings.config.publish_timeout = timeout;
+                inbox.settings.config.fit_to_timeout();
             }
             parts.push(self.part(inbox).await?);
         }
@@ -164,7 +165,7 @@ impl Service {
         let mut handler = None;
         if own.is_inbox || !own.own_types.is_empty() {
             let function = Arc::clone(&self.functions).combined(self.own_outbox());
-            let timeout = setup.config.publish_timeout;
+            let timeout = setup.settings.config.publish_timeout;
             let all = Handler::<()>::of_transactions(self.pool.clone(), &opened.store, timeout, function).await;
             let aggregate_types = (!own.is_inbox).then(|| own.own_types.clone());
 

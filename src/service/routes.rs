@@ -70,12 +70,12 @@ impl Service {
         let setup =
             Setup { left_types: LeftTypes::Named(routed_types), ..self.setup(&self.own_outbox().schema, false) };
         let Some(routing) = self.routing()?.filter(|_| !is_dev) else { return Ok(setup) };
-        if routing.has(|kind| matches!(kind, Kind::Webhook | Kind::Kafka)) {
+        if routing.has(|kind| kind.traits().only_in_program.is_some()) {
             return Err(UNSUPPORTED.to_owned());
         }
 
         let inboxes = routing.to(Kind::Inbox).map(|routes| self.logins(&routes)).transpose()?;
-        Ok(setup.sending_by(Transports { inboxes, ..Transports::new(routing, self.config.publish_timeout) }))
+        Ok(setup.sending_by(Transports { inboxes, ..Transports::new(routing, self.settings.config.publish_timeout) }))
     }
 
     /// Under `outbox dev`, it has no queues.
@@ -112,18 +112,13 @@ impl Service {
     }
 
     fn setup(&self, schema: &str, is_inbox: bool) -> Setup {
-        let mut config = self.config.clone();
-        if config.owner == DispatcherConfig::default().owner {
-            config.owner = registry::default_owner();
+        let mut settings = self.settings.clone();
+        if settings.config.owner == DispatcherConfig::default().owner {
+            settings.config.owner = registry::default_owner();
         }
 
-        let setup = Setup::new(self.host(schema, is_inbox), self.login(schema), config);
-        Setup {
-            min_concurrency: self.min_concurrency,
-            heal_limit: self.heal_limit,
-            ignored_warnings: self.ignored_warnings.clone(),
-            ..setup
-        }
+        let setup = Setup::new(self.host(schema, is_inbox), self.login(schema), settings);
+        Setup { ignored_warnings: self.ignored_warnings.clone(), ..setup }
     }
 
     pub(super) fn host(&self, schema: &str, is_inbox: bool) -> Host {

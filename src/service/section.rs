@@ -11,11 +11,10 @@ use tracing::warn;
 use super::builder::Service;
 use super::error::{Error, ErrorKind};
 use super::outbox::Outbox;
-use crate::consumers::healing;
 use crate::display::sentence::safe;
 use crate::model::backoff::Backoff;
 use crate::model::check::{Check, State};
-use crate::model::config::DispatcherConfig;
+use crate::model::config::{DispatcherConfig, DispatcherSettings};
 use crate::model::outcome::Patience;
 use crate::model::warning::Warning;
 use crate::options::database::DatabaseArgs;
@@ -61,9 +60,7 @@ impl Service {
     /// # Errors
     /// The file cannot be read, is invalid, or has no service of this name.
     pub fn config_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
-        let without_option =
-            |error: BadUsage| BadUsage::new(error.to_string().replace("with --config", "in `config_file`"));
-        self.with_file(file::read(path.as_ref()).map_err(without_option))
+        self.with_file(file::read(path.as_ref(), "in `config_file`"))
     }
 
     /// Like [`config_file`](Self::config_file), for the file's contents, as from `include_str!`. A relative path
@@ -181,7 +178,7 @@ impl<'s> Section<'s> {
             (!service.queues.is_empty(), "`receive_from`", "queue-url"),
             (service.databases.values().any(|database| !database.has_pool), "`database`", "database-url-env"),
             (!service.schedules.is_empty(), "`reconcile`", "reconcile-every"),
-            (service.config.retention.is_some(), "`retention`", "retention"),
+            (service.settings.config.retention.is_some(), "`retention`", "retention"),
             (!service.own_types.iter().all(is_in_file), "`handle_own`", "require-apply-for"),
             (service.outbox.as_ref().map(|outbox| &*outbox.schema) != outbox_schema, "`outbox`", "schema"),
         ];
@@ -265,8 +262,9 @@ impl<'s> Section<'s> {
     fn check_program(&self, service: &Service, part: &Part) -> Vec<Check> {
         let sends_to = |kind: Kind| part.routes.iter().any(|route| kind.matches(&route.destination));
         let reads_topics = part.inbox.as_ref().is_some_and(|inbox| !inbox.kafka_topics.is_empty());
-        let needs = [(sends_to(Kind::Kafka) || reads_topics, "Kafka"), (sends_to(Kind::Webhook), "a webhook")];
-        let needs = needs.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, what)| {
+        let used_kinds = Kind::ALL.iter().filter(|kind| sends_to(**kind) || reads_topics && **kind == Kind::Kafka);
+
+        let needs = used_kinds.filter_map(|kind| kind.traits().only_in_program).map(|what| {
             let command = format!("`outbox run --service={}`", part.service);
             format!("{} has {what}, which needs the program: run {command} beside the service", part.name())
         });
@@ -290,7 +288,7 @@ impl<'s> Section<'s> {
 }
 
 fn needs_program(route: &DeclaredRoute) -> bool {
-    matches!(Kind::of(&route.destination), Some(Kind::Kafka | Kind::Webhook))
+    Kind::of(&route.destination).is_some_and(|kind| kind.traits().only_in_program.is_some())
 }
 
 /// What the program would run for this part, if it had only these routes.
@@ -322,14 +320,12 @@ fn setup(service: &Service, part: &Part, routes: &[&DeclaredRoute], receives: bo
     });
     let setup = own_part.job().map_err(|error| safe(&error.to_string()))?.setup;
 
-    let config = overridden(setup.config.clone(), &service.config);
-    let transports = setup.transports.clone().map(|it| Transports { publish_timeout: config.publish_timeout, ..it });
+    let settings = overridden(setup.settings.clone(), &service.settings);
+    let publish_timeout = settings.config.publish_timeout;
     Ok(Setup {
         host: service.host(&part.schema, part.is_inbox()),
-        config,
-        transports,
-        min_concurrency: prefer_changed(service.min_concurrency, &1, setup.min_concurrency),
-        heal_limit: prefer_changed(service.heal_limit, &Some(healing::DEFAULT_LIMIT), setup.heal_limit),
+        settings,
+        transports: setup.transports.clone().map(|transports| Transports { publish_timeout, ..transports }),
         ignored_warnings: [&setup.ignored_warnings[..], &service.ignored_warnings].concat(),
         ..setup
     })
@@ -340,33 +336,34 @@ fn prefer_changed<T: PartialEq>(of_builder: T, default: &T, of_file: T) -> T {
 }
 
 /// The file's settings, apart from those that the builder has changed.
-fn overridden(file: DispatcherConfig, builder: &DispatcherConfig) -> DispatcherConfig {
-    let default = DispatcherConfig::default();
+fn overridden(file: DispatcherSettings, builder: &DispatcherSettings) -> DispatcherSettings {
+    let default = DispatcherSettings::default();
     macro_rules! chosen {
         ($($field:ident).+) => {
             prefer_changed(Clone::clone(&builder.$($field).+), &default.$($field).+, file.$($field).+)
         };
     }
 
-    DispatcherConfig {
-        owner: chosen!(owner),
-        batch_size: chosen!(batch_size),
-        batch_bytes: chosen!(batch_bytes),
-        run_length: chosen!(run_length),
-        group_batching: chosen!(group_batching),
-        concurrency: chosen!(concurrency),
-        lease: chosen!(lease),
-        publish_timeout: chosen!(publish_timeout),
-        poll_interval: chosen!(poll_interval),
-        wake_up: chosen!(wake_up),
+    let config = DispatcherConfig {
+        owner: chosen!(config.owner),
+        batch_size: chosen!(config.batch_size),
+        batch_bytes: chosen!(config.batch_bytes),
+        run_length: chosen!(config.run_length),
+        group_batching: chosen!(config.group_batching),
+        concurrency: chosen!(config.concurrency),
+        lease: chosen!(config.lease),
+        publish_timeout: chosen!(config.publish_timeout),
+        poll_interval: chosen!(config.poll_interval),
+        wake_up: chosen!(config.wake_up),
         patience: Patience {
-            max_attempts: chosen!(patience.max_attempts),
-            max_defer_age: chosen!(patience.max_defer_age),
-            backoff: Backoff { base: chosen!(patience.backoff.base), cap: chosen!(patience.backoff.cap) },
+            max_attempts: chosen!(config.patience.max_attempts),
+            max_defer_age: chosen!(config.patience.max_defer_age),
+            backoff: Backoff { base: chosen!(config.patience.backoff.base), cap: chosen!(config.patience.backoff.cap) },
         },
-        breaker: Backoff { base: chosen!(breaker.base), cap: chosen!(breaker.cap) },
-        sample_interval: chosen!(sample_interval),
-        retention: file.retention,
-        shutdown_grace: chosen!(shutdown_grace),
-    }
+        breaker: Backoff { base: chosen!(config.breaker.base), cap: chosen!(config.breaker.cap) },
+        sample_interval: chosen!(config.sample_interval),
+        retention: file.config.retention,
+        shutdown_grace: chosen!(config.shutdown_grace),
+    };
+    DispatcherSettings { config, min_concurrency: chosen!(min_concurrency), heal_limit: chosen!(heal_limit) }
 }

@@ -1,5 +1,6 @@
 //! The store's error type, and the remedy that each failure suggests.
 
+use std::fmt;
 use std::future::Future;
 use std::io::ErrorKind;
 
@@ -21,23 +22,15 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 const DUPLICATE_PREPARED_STATEMENT: &str = "42P05";
 
 const CHECK_SERVER: &str = "; check host and port, and that the server is running";
-const CHECK_CREDENTIALS: &str = "; check user and password in DATABASE_URL; with RDS IAM authentication, \
-    check that the role is a member of rds_iam and that the AWS identity has rds-db:connect for it";
 
 /// A database operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// The URL is malformed. The error omits it, since it may contain a password.
-    #[error(
-        "DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database \
-         (percent-encode special characters of the password)"
-    )]
     Url,
     /// The URL has a TLS parameter that would have no effect, or a parameter with an invalid value.
-    #[error("DATABASE_URL {}", parameter_problem(.0))]
     UrlProtection(String),
     /// No connection could be opened.
-    #[error("cannot connect to PostgreSQL at {target}: {}{}", describe(.source), connect_remedy(.source))]
     Connect {
         /// `user@host:port/database`.
         target: String,
@@ -45,7 +38,6 @@ pub enum StoreError {
         source: sqlx::Error,
     },
     /// A statement failed.
-    #[error("{step}: {}{}{}", describe(.source), detail(.source), query_remedy(.source))]
     Query {
         /// The store operation.
         step: &'static str,
@@ -53,10 +45,8 @@ pub enum StoreError {
         source: sqlx::Error,
     },
     /// The server is a standby or a read-only primary.
-    #[error("{READ_ONLY}")]
     OnlyReads,
     /// A row contains a value that this version does not recognize.
-    #[error("{step}: row {id}: {reason}")]
     Row {
         /// The store operation.
         step: &'static str,
@@ -67,7 +57,36 @@ pub enum StoreError {
     },
 }
 
+impl fmt::Display for StoreError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.naming("DATABASE_URL"))
+    }
+}
+
 impl StoreError {
+    /// The cause and the remedy, for a database whose URL is in `setting`.
+    pub(crate) fn naming(&self, setting: &str) -> String {
+        match self {
+            Self::Url => format!(
+                "{setting} is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database \
+                 (percent-encode special characters of the password)"
+            ),
+            Self::UrlProtection(parameter) => format!("{setting} {}", parameter_problem(parameter)),
+            Self::Connect { target, source } => {
+                format!(
+                    "cannot connect to PostgreSQL at {target}: {}{}",
+                    describe(source),
+                    connect_remedy(source, setting)
+                )
+            }
+            Self::Query { step, source } => {
+                format!("{step}: {}{}{}", describe(source), detail(source), query_remedy(source, setting))
+            }
+            Self::OnlyReads => READ_ONLY.to_owned(),
+            Self::Row { step, id, reason } => format!("{step}: row {id}: {reason}"),
+        }
+    }
+
     /// Whether a row's values caused the error: a data exception, a constraint violation, or an
     /// exception raised by a trigger (SQLSTATE classes 22, 23 and P0). A retry would fail again.
     #[must_use]
@@ -130,27 +149,34 @@ fn parameter_problem(name: &str) -> String {
     format!("has an invalid value for `{name}`: {remedy}")
 }
 
-/// The remedy for a connection that could not be opened.
-fn connect_remedy(error: &sqlx::Error) -> &'static str {
+/// The remedy for a connection that could not be opened with the URL in `setting`.
+fn connect_remedy(error: &sqlx::Error, setting: &str) -> String {
     if let Some(remedy) = refusal::remedy(error) {
-        return remedy;
+        return remedy.to_owned();
     }
     match error {
         // The source of the URL or password names its own remedy.
-        sqlx::Error::Configuration(_) => "",
-        sqlx::Error::Tls(_) => "; check that the server has ssl = on, and any certificate files in DATABASE_URL",
+        sqlx::Error::Configuration(_) => String::new(),
+        sqlx::Error::Tls(_) => format!("; check that the server has ssl = on, and any certificate files in {setting}"),
         // How rustls reports a failed handshake.
-        sqlx::Error::Io(io) if io.kind() == ErrorKind::InvalidData => certificate_remedy(&io.to_string()),
+        sqlx::Error::Io(io) if io.kind() == ErrorKind::InvalidData => certificate_remedy(&io.to_string()).to_owned(),
         sqlx::Error::Io(io) if io.kind() == ErrorKind::NotFound => {
-            "; check that the files or the socket named in DATABASE_URL exist"
+            format!("; check that the files or the socket named in {setting} exist")
         }
         sqlx::Error::Database(server) => match server.code().as_deref() {
-            Some(INVALID_PASSWORD) => CHECK_CREDENTIALS,
-            Some(INVALID_AUTHORIZATION | PROTOCOL_VIOLATION) => rejection_remedy(server.message()),
-            _ => CHECK_SERVER,
+            Some(INVALID_PASSWORD) => credentials_remedy(setting),
+            Some(INVALID_AUTHORIZATION | PROTOCOL_VIOLATION) => rejection_remedy(server.message(), setting),
+            _ => CHECK_SERVER.to_owned(),
         },
-        _ => CHECK_SERVER,
+        _ => CHECK_SERVER.to_owned(),
     }
+}
+
+fn credentials_remedy(setting: &str) -> String {
+    format!(
+        "; check user and password in {setting}; with RDS IAM authentication, check that the role is a member of \
+         rds_iam and that the AWS identity has rds-db:connect for it"
+    )
 }
 
 /// OpenSSL accepts the first two kinds of certificate. Only the text tells them apart, since this crate may be
@@ -166,29 +192,38 @@ fn certificate_remedy(problem: &str) -> &'static str {
 }
 
 /// These causes share their SQLSTATE, so only the server's message tells them apart.
-fn rejection_remedy(message: &str) -> &'static str {
+fn rejection_remedy(message: &str, setting: &str) -> String {
+    let encrypt = format!("; set sslmode=verify-full in {setting}");
+    let check_credentials = credentials_remedy(setting);
+
     let remedies = [
         ("valid client certificate", "; provide one with sslcert and sslkey"),
-        ("no encryption", "; set sslmode=verify-full in DATABASE_URL"),
+        ("no encryption", &encrypt),
         (
             "transaction blocks not allowed",
             "; this pooler is in statement mode: set its pool_mode to transaction or session",
         ),
-        ("authentication failed", CHECK_CREDENTIALS),
-        ("no such user", CHECK_CREDENTIALS),
+        ("authentication failed", &check_credentials),
+        ("no such user", &check_credentials),
         ("no more connections allowed", "; raise this limit of the pooler, or use fewer replicas"),
     ];
-    remedies.into_iter().find(|(cause, _)| message.contains(cause)).map_or(CHECK_SERVER, |(_, remedy)| remedy)
+    remedies
+        .into_iter()
+        .find(|(cause, _)| message.contains(cause))
+        .map_or(CHECK_SERVER, |(_, remedy)| remedy)
+        .to_owned()
 }
 
 /// The remedy for a failed statement, if one is known.
-fn query_remedy(error: &sqlx::Error) -> &'static str {
+fn query_remedy(error: &sqlx::Error, setting: &str) -> String {
     match error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() {
-        Some(INSUFFICIENT_PRIVILEGE) => "; connect as a role that has this privilege, see docs/operations/security.md",
-        Some(UNKNOWN_PREPARED_STATEMENT | DUPLICATE_PREPARED_STATEMENT) => {
-            "; DATABASE_URL points to a pooler in transaction mode: use --pgbouncer"
+        Some(INSUFFICIENT_PRIVILEGE) => {
+            "; connect as a role that has this privilege, see docs/operations/security.md".to_owned()
         }
-        _ => refusal::remedy(error).unwrap_or_default(),
+        Some(UNKNOWN_PREPARED_STATEMENT | DUPLICATE_PREPARED_STATEMENT) => {
+            format!("; {setting} points to a pooler in transaction mode: use --pgbouncer")
+        }
+        _ => refusal::remedy(error).unwrap_or_default().to_owned(),
     }
 }
 
@@ -255,8 +290,15 @@ mod tests {
     }
 
     #[test]
+    fn only_the_remedy_names_the_setting() {
+        let source = std::io::Error::new(ErrorKind::NotFound, "no /run/DATABASE_URL").into();
+        let text = StoreError::Connect { target: "db".into(), source }.naming("BILLING_URL");
+        assert!(text.ends_with("no /run/DATABASE_URL; check that the files or the socket named in BILLING_URL exist"));
+    }
+
+    #[test]
     fn the_remedy_depends_on_the_error_kind() {
-        let remedy = |kind| connect_remedy(&std::io::Error::new(kind, "any text").into());
+        let remedy = |kind| connect_remedy(&std::io::Error::new(kind, "any text").into(), "DATABASE_URL");
         assert!(remedy(ErrorKind::NotFound).contains("socket"));
         assert!(remedy(ErrorKind::InvalidData).contains("sslrootcert"));
         assert_eq!(remedy(ErrorKind::ConnectionRefused), CHECK_SERVER);

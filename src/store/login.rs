@@ -86,7 +86,7 @@ impl Login {
         if url.is_empty() {
             return Err(format!("{setting} is empty: set it to postgres://user:password@host:5432/database"));
         }
-        Self::check_url(url).map_err(|error| error.to_string().replace("DATABASE_URL", setting))
+        Self::check_url(url).map_err(|error| error.naming(setting))
     }
 
     /// Calls `url` on connect, and again whenever the server rejects the credentials.

@@ -28,12 +28,13 @@ pub(crate) struct File {
     pub(crate) parts: Vec<Declaration>,
 }
 
-pub(crate) fn read(path: &Path) -> Result<File, BadUsage> {
+/// `how_named` tells an error where the path was given, such as "with --config".
+pub(crate) fn read(path: &Path, how_named: &str) -> Result<File, BadUsage> {
     let name = path.display();
     let mut text = String::new();
     match std::fs::File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_string(&mut text)) {
         Ok(_) => parse_text(path, &text),
-        Err(error) => Err(BadUsage::new(format!("cannot read {name} ({error}): name a UTF-8 file with --config"))),
+        Err(error) => Err(BadUsage::new(format!("cannot read {name} ({error}): name a UTF-8 file {how_named}"))),
     }
 }
 

@@ -110,7 +110,8 @@ fn is_ignored(part: &Part) -> bool {
 /// Warns of each queue that no outbox of the file feeds. Delivery needs no such link, but a reconciliation does.
 pub(crate) fn unfed_queues(system: &System) -> Vec<Check> {
     // A variable that is not set hides the kind.
-    let is_queue_or_topic = |name: &str| Kind::Sqs.matches(name) || Kind::Sns.matches(name) || name.starts_with("${");
+    let is_queue_or_topic =
+        |name: &str| Kind::of(name).map_or(name.starts_with("${"), |kind| kind.traits().needs_reconciliation);
     let senders: Vec<_> = system.outboxes().filter(|outbox| outbox.destinations().any(is_queue_or_topic)).collect();
     if senders.is_empty() {
         return Vec::new();
@@ -138,7 +139,7 @@ pub(crate) fn unfed_queues(system: &System) -> Vec<Check> {
 /// Warns of each selected way through SQS or SNS that has no schedule.
 fn unscheduled(system: &System) -> Vec<Check> {
     // A variable that is not set hides the kind. An inbox that names it too reads a queue.
-    let is_queue_or_topic = |name: &&str| !Kind::Inbox.matches(name) && !Kind::Kafka.matches(name);
+    let is_queue_or_topic = |name: &&str| Kind::of(name).is_none_or(|kind| kind.traits().needs_reconciliation);
 
     let mut links = system.links();
     links.retain(|Link { outbox, inbox, destinations, .. }| {

@@ -13,7 +13,7 @@ use super::{Part, System};
 use crate::model::check::{Check, State};
 use crate::model::moment::Moment;
 use crate::reconcile::Scope;
-use crate::transport::Kind;
+use crate::transport::{Kind, Traits};
 
 /// A remedy names only the first parts that could use a key.
 const MAX_NAMED: usize = 5;
@@ -67,17 +67,20 @@ impl Need {
     }
 
     fn is_met_by(self, part: &Part, system: &System) -> bool {
-        let sends_to = |kinds: &[Kind]| kinds.iter().any(|kind| may_send_to(part, *kind));
+        let sends_to = |kind: Kind| may_send_to(part, kind);
+        let sends_to_any =
+            |fits: fn(Traits) -> bool| Kind::ALL.iter().any(|kind| fits(kind.traits()) && sends_to(*kind));
         let reads_topics = part.inbox.as_ref().is_some_and(|inbox| !inbox.kafka_topics.is_empty());
+
         match self {
             Self::Nothing => true,
-            Self::DirectRoute => sends_to(&[Kind::Inbox]),
-            Self::Webhook => sends_to(&[Kind::Webhook]),
-            Self::Handler => sends_to(&[Kind::Webhook]) || part.has_embedded_handler(),
-            Self::Broker => sends_to(&[Kind::Sqs, Kind::Sns, Kind::Kafka]),
-            Self::Aws => sends_to(&[Kind::Sqs, Kind::Sns]),
-            Self::SnsTopic => sends_to(&[Kind::Sns]),
-            Self::Kafka => sends_to(&[Kind::Kafka]) || reads_topics,
+            Self::DirectRoute => sends_to(Kind::Inbox),
+            Self::Webhook => sends_to(Kind::Webhook),
+            Self::Handler => sends_to_any(|traits| traits.is_handler) || part.has_embedded_handler(),
+            Self::Broker => sends_to_any(|traits| traits.is_broker),
+            Self::Aws => sends_to_any(|traits| traits.has_rate_quota),
+            Self::SnsTopic => sends_to(Kind::Sns),
+            Self::Kafka => sends_to(Kind::Kafka) || reads_topics,
             Self::SourceQueue => part.inbox.as_ref().is_some_and(|inbox| !inbox.queues.is_empty()),
             Self::SourceTopic => reads_topics,
             Self::Consumer if part.is_inbox() => false,
@@ -113,7 +116,7 @@ fn has_hidden_destination(part: &Part) -> bool {
 }
 
 fn may_send_to(part: &Part, kind: Kind) -> bool {
-    let is_possible = kind == Kind::Webhook || !part.is_inbox();
+    let is_possible = kind.traits().is_handler || !part.is_inbox();
     is_possible && (has_hidden_destination(part) || part.destinations().any(|to| kind.matches(to)))
 }
 

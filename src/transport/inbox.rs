@@ -474,7 +474,7 @@ pub(crate) fn command(inbox: &Destination, subcommand: &str, options: &str) -> S
 }
 
 fn classify(inbox: &Destination, error: &StoreError) -> Failure {
-    let text = format!("{inbox}: {}", error.to_string().replace("DATABASE_URL", "its database URL"));
+    let text = format!("{inbox}: {}", error.naming("its database URL"));
     let (StoreError::Connect { source, .. } | StoreError::Query { source, .. }) = error else {
         return Failure { trouble: Trouble::Credentials, error: text };
     };

@@ -425,7 +425,7 @@ impl Pipeline {
             shutdown_grace: Duration::from_secs(2),
             ..DispatcherConfig::default()
         };
-        Setup::new(Host::Program, part.login.clone(), config)
+        Setup::new(Host::Program, part.login.clone(), config.into())
     }
 
     pub(super) async fn close(&self) {
