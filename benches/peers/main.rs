@@ -4,7 +4,6 @@
 //! Every run has a copy of a table that was filled once. Runs of all take turns, since machines change by the minute.
 
 mod measure;
-mod meter;
 mod naive;
 mod peer;
 mod results;
@@ -12,10 +11,10 @@ mod scenario;
 mod witness;
 
 use bench_support::database::Database;
+use bench_support::meter::Meter;
 use bench_support::progress;
 use bench_support::report::{RATIO_MARGIN, Report, require_passing};
 use measure::measure;
-use meter::Meter;
 use peer::Peer;
 use results::Results;
 use scenario::Scenario;

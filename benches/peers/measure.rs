@@ -8,11 +8,11 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout};
 use tokio::time::{sleep, timeout};
 
-use super::meter::{Meter, Reading};
 use super::peer::Peer;
 use super::scenario::Scenario;
 use super::witness::{Checked, Witness};
 use bench_support::database::Database;
+use bench_support::meter::{Meter, Reading};
 use bench_support::quick_or;
 use bench_support::samples::{Samples, ms};
 

@@ -12,6 +12,7 @@
 
 pub mod accepting;
 pub mod database;
+pub mod meter;
 pub mod naive;
 pub mod ours;
 pub mod process;

@@ -1,16 +1,21 @@
 //! What a change must keep within a tenth, against other programs on their own schemas.
 //!
-//! `CASES=zipf,wide` selects cases, and `ROUNDS` sets how often each program runs them.
+//! It also reports the ratios of CPU time and of requests, which show what a mechanism gains against a
+//! build without it. `CASES=zipf,wide` selects cases, and `ROUNDS` sets how often each program
+//! runs them.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use super::live::{ENQUEUE, beside};
-use super::run::Setup;
-use bench_support::database::execute;
+use futures::future::join_all;
+
+use super::live::{ENQUEUE, probe};
+use super::run::{Run, Setup};
+use bench_support::database::{Database, execute};
+use bench_support::meter::Meter;
 use bench_support::quick_or;
 use bench_support::report::Report;
-use bench_support::samples::Samples;
+use bench_support::samples::{Samples, ms};
 use bench_support::table::Table;
 use test_support::handler::{Handler, Reply};
 
@@ -25,20 +30,91 @@ enum Case {
     Reach(Table),
     /// A percentile of the latency of new aggregates beside a table.
     Latency(Table, usize),
+    /// The median latency of this many producers, each with about 20 messages a second.
+    Live(usize),
+}
+
+/// What one run of a case has cost.
+#[derive(Clone, Copy, Debug)]
+struct Cost {
+    time: f64,
+    /// The CPU time of the dispatchers and of PostgreSQL, which includes the producers' statements.
+    /// It is known only on Linux, for a server on this machine.
+    cpu_ms_per_message: Option<f64>,
+    requests_per_message: f64,
 }
 
 impl Case {
-    async fn time(&self, setup: &Setup) -> f64 {
+    async fn cost(&self, setup: &Setup) -> Cost {
+        let table = match self {
+            Self::Drain(table) | Self::Reach(table) | Self::Latency(table, _) => table,
+            Self::Live(_) => &Table::empty(),
+        };
+        let database = setup.load(table).await;
+        let mut meter = Meter::start().await;
+
+        let server_before = meter.read(None).await.server;
+        let run = setup.start(&database);
+        let time = self.time(&database, &run).await;
+        let server_after = meter.read(None).await.server;
+
+        let server_cpu = server_after.zip(server_before).map(|(after, before)| after.saturating_sub(before));
+        let cpu = server_cpu.zip(run.cpu_time()).map(|(server, programs)| server + programs);
+        let accepted = run.accepted();
+        Cost {
+            time,
+            cpu_ms_per_message: cpu.map(|cpu| ms(cpu) / accepted.messages as f64),
+            requests_per_message: accepted.requests as f64 / accepted.messages as f64,
+        }
+    }
+
+    async fn time(&self, database: &Database, run: &Run) -> f64 {
+        let warm_up = || probe(database, run, Duration::from_secs(1));
+
         match self {
-            Self::Drain(table) => setup.drain(table).await.seconds,
+            Self::Drain(table) => run.drain(table).await.seconds,
             Self::Reach(table) => {
-                let database = setup.load(table).await;
-                let (run, start) = (setup.start(&database), Instant::now());
+                let start = Instant::now();
                 run.until(|accepted| accepted.messages >= table.deliverable).await;
                 start.elapsed().as_secs_f64()
             }
-            Self::Latency(table, percentile) => beside(setup, table, 3).await.percentile(*percentile),
+            Self::Latency(_, percentile) => {
+                warm_up().await;
+                probe(database, run, Duration::from_secs(3)).await.percentile(*percentile)
+            }
+            Self::Live(producers) => {
+                warm_up().await;
+                let probes = join_all((0..*producers).map(|_| probe(database, run, Duration::from_secs(6)))).await;
+
+                let mut medians = Samples::default();
+                medians.extend(probes.iter().map(Samples::median));
+                medians.median()
+            }
         }
+    }
+}
+
+/// This program's costs, divided by those of another in the same round.
+#[derive(Default)]
+struct Ratios {
+    time: Samples,
+    cpu: Samples,
+    requests: Samples,
+}
+
+impl Ratios {
+    fn push(&mut self, ours: Cost, other: Cost) {
+        self.time.push(ours.time / other.time);
+        self.cpu.extend(ours.cpu_ms_per_message.zip(other.cpu_ms_per_message).map(|(ours, other)| ours / other));
+        self.requests.push(ours.requests_per_message / other.requests_per_message);
+    }
+
+    fn report(&self, scenario: &str, report: &mut Report) {
+        report.at_most(1.1, scenario, "time / before", self.time.median(), "x");
+        if !self.cpu.is_empty() {
+            report.row(scenario, "CPU time / before", self.cpu.median(), "x");
+        }
+        report.row(scenario, "requests / before", self.requests.median(), "x");
     }
 }
 
@@ -54,9 +130,11 @@ fn cases(setup: &Setup, slow_handler: &Handler) -> Vec<(&'static str, Setup, Cas
         ("even", setup.instant(), Case::Drain(Table::even(1_000, 20))),
         ("gated", setup.instant(), Case::Drain(Table::gated(1_000, 60, 70))),
         ("zipf", setup.clone(), Case::Drain(Table::zipf(30_000, 200))),
+        ("busy", setup.clone(), Case::Drain(Table::even(23, 200))),
         ("two", several(2), Case::Drain(Table::even(30_000, 1))),
         ("four", several(4), Case::Drain(Table::even(30_000, 1))),
         ("idle", setup.instant(), Case::Latency(Table::empty(), 50)),
+        ("live", setup.clone(), Case::Live(10)),
         ("beside-hot", setup.clone(), Case::Latency(Table::even(60, 300), 95)),
         ("behind-handler", mixed, Case::Reach(handled)),
     ]
@@ -70,17 +148,17 @@ pub(crate) async fn compare(setup: &Setup, others: &[PathBuf], report: &mut Repo
     let slow_handler = Handler::start();
     slow_handler.script(|_| Reply::status(204).after(tokio::time::sleep(Duration::from_millis(100))));
     for (name, setup, case) in cases(setup, &slow_handler).into_iter().filter(|(name, ..)| wants(name)) {
-        let mut ratios: Vec<_> = others.iter().map(|_| Samples::default()).collect();
+        let mut ratios: Vec<_> = others.iter().map(|_| Ratios::default()).collect();
         for _ in 0..rounds {
-            let time = case.time(&setup).await;
+            let ours = case.cost(&setup).await;
             for (program, ratios) in others.iter().zip(&mut ratios) {
-                let other = case.time(&Setup { program: program.clone(), ..setup.clone() }).await;
-                eprintln!("  {name}: {time:.2}, and {other:.2} with {}", program.display());
-                ratios.push(time / other);
+                let other = case.cost(&Setup { program: program.clone(), ..setup.clone() }).await;
+                eprintln!("  {name}: {ours:.2?}, and {other:.2?} with {}", program.display());
+                ratios.push(ours, other);
             }
         }
         for (program, ratios) in others.iter().zip(ratios) {
-            report.at_most(1.1, &format!("{name}, {}", program.display()), "time / before", ratios.median(), "x");
+            ratios.report(&format!("{name}, {}", program.display()), report);
         }
     }
     for (name, statement) in [("enqueue", ENQUEUE), ("insert", INSERT)].into_iter().filter(|(name, _)| wants(name)) {

@@ -34,7 +34,7 @@ pub(crate) async fn probe(database: &Database, run: &Run, duration: Duration) ->
 }
 
 /// Probes beside a backlog that outlasts the probes, after a second for the program to start.
-pub(crate) async fn beside(setup: &Setup, table: &Table, seconds: u64) -> Samples {
+async fn beside(setup: &Setup, table: &Table, seconds: u64) -> Samples {
     let database = setup.load(table).await;
     let run = setup.start(&database);
     probe(&database, &run, Duration::from_secs(1)).await;

@@ -10,6 +10,7 @@ use tokio::process::{Child, Command};
 
 use super::distance;
 use bench_support::database::Database;
+use bench_support::meter;
 use bench_support::table::Table;
 use test_support::eventually_within;
 use test_support::sqs::{Receipt, Sqs};
@@ -31,7 +32,7 @@ pub(crate) struct Setup {
 
 /// The programs end with this value.
 pub(crate) struct Run {
-    _programs: Vec<Child>,
+    programs: Vec<Child>,
     sqs: Sqs,
     accepted: Arc<Mutex<Accepted>>,
 }
@@ -104,18 +105,13 @@ impl Setup {
             None => command.args(["--queue-url", &url]),
         };
         let programs = (0..self.dispatchers).map(|_| command.spawn().unwrap()).collect();
-        Run { _programs: programs, sqs, accepted }
+        Run { programs, sqs, accepted }
     }
 
     /// Delivers a whole table.
     pub(crate) async fn drain(&self, table: &Table) -> Drained {
         let database = self.load(table).await;
-        let run = self.start(&database);
-        run.until(|accepted| accepted.messages >= table.deliverable).await;
-        let accepted = run.accepted();
-        let last = accepted.latest.values().map(|(_, at)| *at).max().unwrap();
-        let (seconds, messages) = ((last - accepted.first.unwrap()).as_secs_f64(), accepted.messages as f64);
-        Drained { seconds, rate: messages / seconds, per_request: messages / accepted.requests as f64 }
+        self.start(&database).drain(table).await
     }
 
     fn command(&self, url: &str) -> Command {
@@ -126,6 +122,21 @@ impl Setup {
 }
 
 impl Run {
+    /// Waits until the queue has all of the table.
+    pub(crate) async fn drain(&self, table: &Table) -> Drained {
+        self.until(|accepted| accepted.messages >= table.deliverable).await;
+
+        let accepted = self.accepted();
+        let last = accepted.latest.values().map(|(_, at)| *at).max().unwrap();
+        let (seconds, messages) = ((last - accepted.first.unwrap()).as_secs_f64(), accepted.messages as f64);
+        Drained { seconds, rate: messages / seconds, per_request: messages / accepted.requests as f64 }
+    }
+
+    /// The CPU time of all programs so far. Only Linux reports it.
+    pub(crate) fn cpu_time(&self) -> Option<Duration> {
+        self.programs.iter().map(|program| meter::cpu_time(program.id()?)).sum()
+    }
+
     pub(crate) fn accepted(&self) -> MutexGuard<'_, Accepted> {
         self.sqs.forget();
         let accepted = self.accepted.lock().unwrap();

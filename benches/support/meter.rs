@@ -9,17 +9,17 @@ use sqlx::{Connection as _, PgConnection};
 /// Of `/proc/PID/stat`: `USER_HZ`, which is 100 on every common architecture.
 const TICK: Duration = Duration::from_millis(10);
 
-pub(crate) struct Meter {
+pub struct Meter {
     connection: PgConnection,
     /// The process that all others of the server belong to.
     server: Option<u32>,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Reading {
-    pub(crate) dispatcher: Option<Duration>,
-    pub(crate) server: Option<Duration>,
-    pub(crate) log_bytes: i64,
+pub struct Reading {
+    pub dispatcher: Option<Duration>,
+    pub server: Option<Duration>,
+    pub log_bytes: i64,
 }
 
 /// A process, as far as it matters here.
@@ -43,6 +43,11 @@ impl Process {
     }
 }
 
+/// The CPU time that a running process has used so far.
+pub fn cpu_time(process_id: u32) -> Option<Duration> {
+    Process::read(process_id).map(|process| process.own)
+}
+
 fn processes() -> impl Iterator<Item = u32> {
     let folder = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     folder.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
@@ -56,8 +61,8 @@ fn is_backend(id: u32, backend: i32) -> bool {
 }
 
 impl Meter {
-    pub(crate) async fn start() -> Self {
-        let url = std::env::var("DATABASE_URL").expect("DATABASE_URL is not set: run `make bench PEERS=1`");
+    pub async fn start() -> Self {
+        let url = std::env::var("DATABASE_URL").expect("DATABASE_URL is not set: run `make bench`");
         let mut connection = PgConnection::connect(&url).await.unwrap();
         let backend: i32 = sqlx::query_scalar("SELECT pg_backend_pid()").fetch_one(&mut connection).await.unwrap();
         let server = processes().find(|id| is_backend(*id, backend)).and_then(Process::read).map(|found| found.parent);
@@ -65,10 +70,10 @@ impl Meter {
     }
 
     /// All so far, of the dispatcher with this process id.
-    pub(crate) async fn read(&mut self, dispatcher: Option<u32>) -> Reading {
+    pub async fn read(&mut self, dispatcher: Option<u32>) -> Reading {
         let position = "SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), '0/0')::bigint";
         let log_bytes = sqlx::query_scalar(position).fetch_one(&mut self.connection).await.unwrap();
-        let dispatcher = dispatcher.and_then(Process::read).map(|process| process.own);
+        let dispatcher = dispatcher.and_then(cpu_time);
         let server = self.server.and_then(|server| {
             let main = Process::read(server)?;
             let children = processes().filter_map(Process::read).filter(|process| process.parent == server);
