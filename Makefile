@@ -20,7 +20,7 @@ DIST_PROGRAM := $(or $(PROGRAM),$(DIST_TARGET)/release/outbox)
 DIST_FEATURES := kafka,opentelemetry,rdkafka/ssl-vendored,rdkafka/libz-static
 LYCHEE := lychee --offline --include-fragments --no-progress --no-ignore --files-from -
 CLIENTS ?= typescript python java go
-BENCHES := workloads claim dispatch retention hot_inbox latency producers memory metrics_cost
+BENCHES := workloads claim dispatch producers memory
 
 # $(call missing,TOOL): a failure in CI, a warning elsewhere.
 missing = { echo "NOT TESTED with $(1): it is not installed; run 'make tools'" >&2; [ -z "$$CI" ]; }
@@ -318,11 +318,6 @@ bench-provider: up ## Measure calls to a slow provider, outside and inside the t
 bench-consumer: up ## Measure a consumer's deduplication cost per message
 	@$(WITH_SERVICES) benches/consumer.py
 
-.PHONY: bench-index
-bench-index: up ## Measure the index of done messages on 10,000,000 rows
-	@cargo build --release --bin outbox
-	@$(WITH_SERVICES) benches/done_index.py target/release/outbox
-
 # On Linux, node_modules has the newer Node.js that sqs-consumer needs.
 .PHONY: bench-inbox
 bench-inbox: up ## Compare the inbox with sqs-consumer [QUICK=1 PARTS=gates PROGRAM=]
@@ -347,12 +342,6 @@ bench-resend: up ## Measure live latency during a resend [MESSAGES= RATE= PARTS=
 	@$(if $(PROGRAM),,cargo build --release --bin outbox)
 	@$(WITH_SERVICES) MESSAGES=$(MESSAGES) RATE=$(RATE) \
 		node benches/peers/resend.mjs "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
-
-.PHONY: bench-console
-bench-console: up ## Measure the console on 10,000,000 messages and 50,000 blocked [MESSAGES= PROGRAM=]
-	@benches/peers/install
-	@$(if $(PROGRAM),,cargo build --release --bin outbox)
-	@$(WITH_SERVICES) MESSAGES=$(MESSAGES) node benches/peers/console.mjs "$(or $(PROGRAM),target/release/outbox)"
 
 .PHONY: bench-sizing
 bench-sizing: up ## Measure the cost per message, and calculate shards [QUICK=1 PARTS=wal PROGRAM=]

@@ -7,8 +7,7 @@ use sqlx::{Connection as _, PgConnection};
 use bench_support::report::{Asked, Report, Row, folder, require_passing};
 use bench_support::{BATCH, count, is_quick};
 
-const BENCHES: [&str; 8] =
-    ["workloads", "claim", "dispatch", "retention", "latency", "producers", "memory", "metrics_cost"];
+const BENCHES: [&str; 5] = ["workloads", "claim", "dispatch", "producers", "memory"];
 
 fn main() {
     bench_support::run(async {

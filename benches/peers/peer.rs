@@ -41,18 +41,6 @@ const PEERS: &[Peer] = &[
         program: Program::Node,
         settings: &["workers=1&batch=1000", "workers=2&batch=1000", "workers=2&batch=5000", "workers=4&batch=1000"],
     },
-    Peer {
-        name: "graphile-worker",
-        module: "graphile-worker",
-        program: Program::Node,
-        settings: &["workers=24", "workers=100"],
-    },
-    Peer {
-        name: "pg-transactional-outbox",
-        module: "pg-transactional-outbox",
-        program: Program::Node,
-        settings: &["batch=5&poll=250", "batch=100&poll=20"],
-    },
 ];
 
 fn folder() -> PathBuf {

@@ -8,7 +8,7 @@ const client = new SQSClient({ requestHandler: { httpAgent: { keepAlive: true, m
  * Sends up to 10 messages in one request, and fails if the queue refuses one.
  * @param {{ id: string, aggregate: string, payload: unknown }[]} messages
  */
-export async function send(messages) {
+async function send(messages) {
   const sent = await client.send(
     new SendMessageBatchCommand({
       QueueUrl: process.env.QUEUE_URL,

@@ -30,10 +30,6 @@ impl Countdown {
         Self { left: Arc::new(AtomicU64::new(messages)), stop: CancellationToken::new() }
     }
 
-    pub fn left(&self) -> u64 {
-        self.left.load(Ordering::SeqCst)
-    }
-
     fn count(&self, accepted: u64) {
         let left = self.left.fetch_sub(accepted, Ordering::SeqCst);
         assert!(left >= accepted, "something was accepted twice");

@@ -3,7 +3,6 @@ import { execFile, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { join } from 'node:path'
-import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { LEDGER } from './ledger.mjs'
@@ -77,11 +76,9 @@ export class Rig {
   /**
    * `outbox run` with its defaults. `run` executes another command on its database.
    * @param {Parameters<typeof createSink>[0]} onAccepted
-   * @param {(database: pg.Client, env: NodeJS.ProcessEnv) => Promise<void>} [prepare] Runs first.
    */
-  async outbox(onAccepted, prepare) {
+  async outbox(onAccepted) {
     const { database, env } = await this.#database([])
-    await prepare?.(database, env)
     const { signal } = this.#abort
     const url = createSink(onAccepted)
     const args = ['run', '--listen=off', `--queue-url=${url}`]
@@ -92,31 +89,7 @@ export class Rig {
       this.#cleanups.push(() => running.child.kill('SIGKILL'))
       return running
     }
-    return { url, database, env, signal, run }
-  }
-
-  /**
-   * `outbox console`, signed in. `get` returns a page's HTML.
-   * @param {NodeJS.ProcessEnv} env
-   */
-  async console(env) {
-    const { signal } = this.#abort
-    const args = ['console', '--listen=127.0.0.1:0', '--json']
-    const child = spawn(this.#program, args, { env, stdio: ['ignore', 'pipe', 'pipe'] })
-    this.#supervise('outbox console', child)
-    const [line] = await once(createInterface(child.stdout), 'line', { signal })
-    const { url } = JSON.parse(line)
-    const [setCookie] = (await fetch(url, { redirect: 'manual' })).headers.getSetCookie()
-    const headers = { cookie: setCookie.split(';')[0] }
-    const get = async (/** @type {string} */ path) => {
-      signal.throwIfAborted()
-      const response = await fetch(new URL(path, url), { headers })
-      const html = await response.text()
-      if (!response.ok) throw new Error(`${path}: HTTP ${response.status}\n${html}`)
-      return html
-    }
-    const stop = async () => child.kill() && once(child, 'close', { signal })
-    return { pid: child.pid, get, stop }
+    return { url, database, signal, run }
   }
 
   /** Stops the processes and drops the databases. */
