@@ -4,10 +4,13 @@
 /** @typedef {Record<'outbox' | 'inbox', Side>} Costs */
 
 const RATES = [1000, 100_000, 1_000_000]
+/** The messages/s of the example servers, each with an outbox and an inbox. */
+const EXAMPLE_RATES = [50, 500, 1500]
 const DAY = 86_400
 /** What messages may use of one server. */
 const SERVER = { cores: 8, walPerSecond: 125e6, bytes: 32e12 }
-const RETENTION_DAYS = 1
+/** The recommended retention. It sets only the storage: WAL and CPU are measured on a model of one day. */
+const RETENTION_DAYS = 7
 const ID_RECORD_DAYS = 30
 /** `--retention` pauses after each step, on average five times as long as the step took. */
 const PURGE_SHARE = 1 / 6
@@ -15,7 +18,7 @@ const PURGE_SHARE = 1 / 6
 const QUEUE = { default: 300, highThroughput: 2400 }
 
 /** @param {number} value */
-const round = (value) => value.toLocaleString('en-US', { maximumSignificantDigits: 2 })
+const round = (value, digits = 2) => value.toLocaleString('en-US', { maximumSignificantDigits: digits })
 
 /**
  * What one message per second needs, and the rates at which a server is full.
@@ -28,10 +31,11 @@ function demand(side) {
   const wal = random['WAL B']
   const perDay = steady['stored B'] * DAY
   const idRecords = steady['id records B'] * DAY * ID_RECORD_DAYS
+  const storage = perDay * RETENTION_DAYS + idRecords
   const limits = {
     CPU: SERVER.cores / cores,
     WAL: SERVER.walPerSecond / wal,
-    storage: SERVER.bytes / (perDay * RETENTION_DAYS + idRecords),
+    storage: SERVER.bytes / storage,
   }
   const [[first, capacity]] = Object.entries(limits).sort((a, b) => a[1] - b[1])
   return {
@@ -42,6 +46,7 @@ function demand(side) {
     compressedWal: compressed['WAL B'],
     perDay,
     idRecords,
+    storage,
     limits,
     first,
     capacity,
@@ -103,5 +108,11 @@ export function plan(costs) {
     ["a server's storage", both((side) => side.limits.storage)],
     ['purging with `--retention`', both((side) => side.purgeRate)],
   ]
-  return [needs, limits]
+
+  const storage = outbox.storage + inbox.storage
+  const examples = [
+    ['an outbox and an inbox on one server, messages/s', ...EXAMPLE_RATES.map((rate) => round(rate))],
+    [`storage after ${ID_RECORD_DAYS} days, GB`, ...EXAMPLE_RATES.map((rate) => round((rate * storage) / 1e9, 3))],
+  ]
+  return [needs, limits, examples]
 }
