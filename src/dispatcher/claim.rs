@@ -35,7 +35,6 @@ use super::tasks::route_lease::{ClaimableTypes, RoutePermit};
 use super::tasks::{DATABASE_BACKOFF, listener};
 use super::wakeup::WakeReason;
 use crate::message::Message;
-use crate::model::server::ServerStart;
 use crate::store::{Session, StoreError};
 use crate::telemetry::health::Pulse;
 use crate::telemetry::metrics;
@@ -70,8 +69,6 @@ pub(super) struct Claimer {
     extender: Extender,
     /// The last statement was an extension, so the next one claims new heads.
     has_just_extended: bool,
-    /// Where the lanes of `extender` were claimed. Their extensions count as claimed there too.
-    server: ServerStart,
     /// Changes when a receiver in this process has stored messages since the last claim.
     arrivals: watch::Receiver<()>,
 
@@ -109,7 +106,6 @@ impl Claimer {
             event_type_queues: event_type_queues(&shared.destinations),
             extender: Extender::new(&shared.config),
             has_just_extended: false,
-            server: ServerStart::default(),
             arrivals: shared.store.watch_arrivals(),
             claimed_total: 0,
             consecutive_failures: 0,
@@ -251,7 +247,11 @@ impl Claimer {
         // Read the clock first, because the lease starts before the response arrives (P6).
         let sent_at = Instant::now();
         let (claim, findings) = self.run_claim_statements(&request, sent_at).await?;
-        self.end_extensions_after_failover(findings.server);
+
+        // No lane may continue behind messages that a failover can have lost (P12).
+        if let Some(server) = findings.server {
+            self.extender.end_extensions_unless_on(server);
+        }
 
         // This only decides how to claim next. It cannot affect the order.
         let load = self.load();
@@ -259,7 +259,7 @@ impl Claimer {
             FinishedClaim { request: &request, budget, claim: &claim, findings, could_find_all, sent_at, load };
         let advice = self.tuning.learn_from(finished, &mut self.capacity);
 
-        let mut messages = reserved.assign_to(claim.messages, self.server);
+        let mut messages = reserved.assign_to(claim.messages, self.extender.server());
         for message in &mut messages {
             message.permit.urgency = advice.urgency;
         }
@@ -286,17 +286,6 @@ impl Claimer {
         Ok((claim, findings))
     }
 
-    /// A failover may have lost messages that a direct route had stored in this database. So the lanes
-    /// of an earlier server are not extended any more: their next messages would overtake those (P12).
-    fn end_extensions_after_failover(&mut self, claimed_on: Option<ServerStart>) {
-        if let Some(server) = claimed_on
-            && server != self.server
-        {
-            self.extender.clear();
-            self.server = server;
-        }
-    }
-
     /// Leases the messages that follow the lanes of `plan`, and appends them there. Returns new lanes
     /// for the messages whose lane has ended meanwhile.
     async fn extend(
@@ -321,7 +310,7 @@ impl Claimer {
         })?;
         self.count(&messages, "empty", sent_at);
 
-        let runs = Lane::split(reserved.assign_to(messages, self.server), self.start_by(sent_at, route));
+        let runs = Lane::split(reserved.assign_to(messages, self.extender.server()), self.start_by(sent_at, route));
         Ok(self.extender.extended(plan, runs))
     }
 

@@ -15,6 +15,7 @@ use crate::dispatcher::lane::Lane;
 use crate::dispatcher::lane::feed::Feed;
 use crate::message::MessageId;
 use crate::model::config::DispatcherConfig;
+use crate::model::server::ServerStart;
 
 /// A lane is filled for this long, and again when half of that is left. With a slower destination,
 /// the pause between two claims is negligible.
@@ -24,6 +25,7 @@ const AHEAD: Duration = Duration::from_millis(600);
 #[derive(Debug)]
 pub(crate) struct Extender {
     lanes: HashMap<String, ExtensibleLane>,
+    server: ServerStart,
     /// Rows for all lanes together: two batches, which leaves one for the heads of other aggregates.
     budget: usize,
     run_length: usize,
@@ -50,6 +52,7 @@ impl Extender {
     pub(crate) fn new(config: &DispatcherConfig) -> Self {
         Self {
             lanes: HashMap::new(),
+            server: ServerStart::default(),
             budget: 2 * config.batch_size as usize,
             run_length: config.run_length as usize,
             group_batching: config.group_batching as usize,
@@ -133,6 +136,22 @@ impl Extender {
     pub(super) fn clear(&mut self) {
         self.lanes.clear();
     }
+
+    /// Stops extending the current lanes if they were claimed on another server than this one.
+    ///
+    /// A failover may have lost messages that a direct route had stored in this database. A lane's next
+    /// messages would overtake those (P12).
+    pub(super) fn end_extensions_unless_on(&mut self, server: ServerStart) {
+        if server != self.server {
+            self.clear();
+            self.server = server;
+        }
+    }
+
+    /// Where the lanes were claimed. Their extensions count as claimed there too.
+    pub(super) const fn server(&self) -> ServerStart {
+        self.server
+    }
 }
 
 #[cfg(test)]
@@ -159,6 +178,18 @@ mod tests {
     fn a_slower_destination_gets_shorter_lanes() {
         let (mut extender, _lanes) = with_lanes(1);
         assert_eq!([0, 20, 200, 2_000].map(|ms| rows(&mut extender, ms, 100)), [vec![49], vec![29], vec![2], vec![]]);
+    }
+
+    // P12
+    #[test]
+    fn a_lane_is_extended_only_on_the_server_of_its_claim() {
+        let (mut extender, _lanes) = with_lanes(1);
+        let first_server = extender.server();
+        extender.end_extensions_unless_on(first_server);
+        assert_eq!(rows(&mut extender, 20, 100), [29]);
+
+        extender.end_extensions_unless_on(first_server + Duration::from_secs(1));
+        assert_eq!(rows(&mut extender, 20, 100), [0; 0]);
     }
 
     #[test]
