@@ -1,6 +1,6 @@
 //! Where scans start, so that they skip the dead index entries that an old snapshot keeps (P8).
 //!
-//! The order check starts at `done_below` of the aggregate's last done message. The claim of that
+//! The head rule starts at `done_below` of the aggregate's last done message. The claim of that
 //! message wrote the bound, after checking that nothing below it was unfinished. A message without a
 //! bound causes one full check. Four rules keep a bound true:
 //!

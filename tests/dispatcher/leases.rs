@@ -1,4 +1,5 @@
-//! What any outbox with leases has to do: concurrency, crashes, lost leases, classes of failure.
+//! Eleven cases that any outbox with leases has to pass: concurrency, crashes, lost leases, classes of
+//! failure and order. A lease that expires on the last attempt has two tests.
 //!
 //! A crash is a claim that is never finalized: it leaves exactly the row a killed process leaves.
 

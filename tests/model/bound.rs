@@ -1,4 +1,4 @@
-//! A model of the order check's lower bound: it must always agree with the full check.
+//! A model of the head rule's lower bound: it must always agree with the full check.
 //!
 //! Messages are inserted, committed, finished and reopened in any order. That covers late plain
 //! INSERTs, explicit ids, skips, gaps from group batching and manual replays. To the check, a dead
