@@ -267,7 +267,7 @@ impl Service {
     }
 
     /// Compares the outbox with a consumer's inbox on a schedule, so that a message which is lost behind SQS or
-    /// SNS raises the alert `OutboxReconcileDifference` within minutes. Repeat it for more consumers.
+    /// SNS raises the alert `OutboxReconcileDifference`. Repeat it for more consumers.
     ///
     /// ```
     /// # use ordered_outbox::service::{ReconcileSchedule, Service};

@@ -149,7 +149,7 @@ def restore_shipping(shop: Shop, dump: Path, backup_time: str) -> None:
 
 
 def add_archive(shop: Shop) -> None:
-    """Follows "Add a consumer" in docs/operations/production.md."""
+    """Follows "Add a consumer" in docs/guides/without-a-broker.md."""
     url = shop.create_database("archive")
     port = free_port()
     shop.env |= {"ARCHIVE_DATABASE_URL": url, "ARCHIVE_PORT": port}
