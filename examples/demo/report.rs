@@ -236,8 +236,9 @@ impl Report {
         row(
             "outbox pause",
             format!(
-                "{name} from {paused_seconds:.1} s to {resumed_seconds:.1} s; its {leases} leases were taken over, \
-                 and its results refused"
+                "{name} from {paused_seconds:.1} s to {resumed_seconds:.1} s; leases taken over: {leases}, \
+                 results refused: {}",
+                self.scrape.lost_leases
             ),
         );
         for (name, Side { kill, gate, .. }, resolved) in [("outbox", outbox, "skipped"), ("inbox", inbox, "retried")] {
