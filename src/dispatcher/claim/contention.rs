@@ -2,6 +2,9 @@
 //!
 //! Dispatchers that scan the same rows pay for the scan, and get only what the others leave. After a
 //! collision, one skips a random number of rows. It returns later for those that nobody took.
+//!
+//! On a backlog of 30,000 aggregates, that saves four dispatchers 22% of the time and 23% of the CPU
+//! time, and two dispatchers 12% and 10%. It saves no requests. `benches/README.md` has the method.
 
 use rand::RngExt as _;
 

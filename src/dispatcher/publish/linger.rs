@@ -4,6 +4,10 @@
 //! share a request they stay together, so one wait saves a request in every later round.
 //!
 //! A lane of up to three messages never waits, and neither does any lane in an idle system.
+//!
+//! With 60 hot aggregates beside live traffic, that saved 13% of the requests in one run, and 24% in
+//! another. Time and CPU time changed by 5% at most. Lanes that start together gain nothing, unless
+//! they drift apart. `benches/README.md` has the method.
 
 use std::time::Duration;
 

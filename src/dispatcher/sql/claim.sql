@@ -4,7 +4,8 @@
 -- Parameters: owner, lease, routes, from_at, from_id, window, max_heads, max_bytes, run_length
 -- Parameters: fill_up_to, horizon, horizon_server, excluded_retries
 --
--- The head rule and the run rule of rules.sql decide what may be claimed. The window, the position and
+-- The head rule and the run rule of rules.sql decide what may be claimed. They are two of the
+-- mechanisms in docs/internals/architecture.md#what-keeps-the-order. The window, the position and
 -- `parked` only decide where to look. The statement has four steps:
 --
 -- 1. Heads: the `scanned` rows, the `oldest` of each aggregate, those of them that are a `head`,
@@ -13,9 +14,9 @@
 -- 3. The lease: what is `within_bytes` is `claimed`.
 -- 4. For the cursor: how many rows were `passed`, and the `scan_totals`.
 --
--- `done_below` lets a later head rule skip the aggregate's lower ids, so none of those may be
--- unfinished or uncommitted. A claimed message gets the id of its head, but at most `horizon`: every
--- message below that id is visible, or will be listed in outbox_reopened.
+-- `done_below` lets the head rule of a later claim skip the aggregate's lower ids, so none of those
+-- may be unfinished or uncommitted. A claimed message gets the id of its head, but at most `horizon`:
+-- every message below that id is visible, or will be listed in outbox_reopened.
 --
 -- Rows are locked by (aggregate_id, id): by id alone, a plan made for an empty table reads all of
 -- outbox_unfinished.

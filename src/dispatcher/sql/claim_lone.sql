@@ -5,6 +5,10 @@
 --
 -- The usual case of claim.sql in live traffic, with a plan that costs less to start. It leaves to
 -- that statement whatever is blocked, has a successor, or exceeds its share of the bytes.
+--
+-- At 200 messages/s, that saves 15% of the CPU time of PostgreSQL and the dispatcher together,
+-- including the enqueues, and 4% of the median latency. It saves no requests. benches/README.md has
+-- the method.
 WITH scanned AS MATERIALIZED (
     SELECT o.aggregate_id, o.aggregate_type, o.event_type, o.id
     FROM outbox AS o
