@@ -123,12 +123,6 @@ impl Fleet {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Applies `change` to the member of this name.
-    fn with_member<T>(&self, name: &str, change: impl FnOnce(&mut Member) -> T) -> Result<T> {
-        let mut members = self.members();
-        members.iter_mut().find(|member| member.name == name).map(change).with_context(|| format!("{name} was killed"))
-    }
-
     /// Sends SIGSTOP, and returns when the member's statements have ended.
     pub(crate) async fn pause(&self, name: &str) -> Result<()> {
         signal(self.set_paused(name, true)?, "STOP").await?;
@@ -142,16 +136,12 @@ impl Fleet {
 
     /// Returns the member's process id.
     fn set_paused(&self, name: &str, is_paused: bool) -> Result<u32> {
-        let process_id = self.with_member(name, |member| {
-            member.is_paused = is_paused;
-            member.child.id()
-        })?;
-        process_id.with_context(|| format!("{name} has exited"))
-    }
+        let mut members = self.members();
+        let member = members.iter_mut().find(|member| member.name == name);
+        let member = member.with_context(|| format!("{name} was killed"))?;
 
-    /// What a member has logged so far.
-    pub(crate) fn log(&self, name: &str) -> Result<String> {
-        self.with_member(name, |member| member.logged())
+        member.is_paused = is_paused;
+        member.child.id().with_context(|| format!("{name} has exited"))
     }
 
     /// Kills a member that has leases: the one that has this aggregate, or else the most.

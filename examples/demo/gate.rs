@@ -42,7 +42,7 @@ struct Gate {
 
 /// In the outbox: an event that SQS cannot accept. The operator learns of it from the metrics.
 pub(crate) async fn skip_unsendable(outbox: &Outbox, scraper: &Scraper, board: &Board) -> Result<Story> {
-    scraper.until_gate().await;
+    scraper.until(|peaks| peaks.gates > 0.0).await;
     let story = observe(outbox, board, board.poison, POISON_SEQ).await?;
     resolve(outbox, board, story, "skip", "bank text garbled; the shop was told by telephone").await
 }

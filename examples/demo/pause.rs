@@ -12,11 +12,9 @@ use sqlx::PgPool;
 use crate::board::Board;
 use crate::fleet::{Fleet, dispatcher_name};
 use crate::relay::Relays;
+use crate::scrape::Scraper;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
-
-/// How a dispatcher logs a result that the fence has refused.
-const REFUSAL: &str = "lost lease";
 
 /// A dispatcher that is paused.
 pub(crate) struct Paused {
@@ -37,43 +35,51 @@ pub(crate) struct Pause {
 
 /// Pauses the next dispatcher that sends a request. The queue then accepts that request.
 pub(crate) async fn begin(dispatchers: &Fleet, relays: &Relays, pool: &PgPool, board: &Board) -> Result<Paused> {
-    let request = tokio::select! {
-        request = relays.catch_request() => request?,
-        () = board.until(|board, delivered| delivered.total() >= board.expected() - 1) => {
-            bail!("everything was delivered before a dispatcher could be caught with a request in flight")
+    loop {
+        let request = tokio::select! {
+            request = relays.catch_request() => request?,
+            () = board.until(|board, delivered| delivered.total() >= board.expected() - 1) => {
+                bail!("everything was delivered before a dispatcher could be caught with a request in flight")
+            }
+        };
+
+        let name = dispatcher_name(request.relay);
+        let seconds = board.elapsed().as_secs_f64();
+        dispatchers.pause(&name).await?;
+        drop(request);
+
+        let leases = dispatchers.leases(&name, pool).await?;
+        if leases > 0 {
+            board.state(&name, "paused");
+            board.say(&format!(
+                "SIGSTOP to {name}, with a request in flight, while it has claimed {leases} of the messages"
+            ));
+            return Ok(Paused { name, seconds, leases });
         }
-    };
 
-    let name = dispatcher_name(request.relay);
-    let seconds = board.elapsed().as_secs_f64();
-    dispatchers.pause(&name).await?;
-    drop(request);
-
-    let leases = dispatchers.leases(&name, pool).await?;
-    board.state(&name, "paused");
-    board.say(&format!("SIGSTOP to {name}, with a request in flight, while it has claimed {leases} of the messages"));
-    Ok(Paused { name, seconds, leases })
+        // On a busy machine, it can have repeated the request before the signal arrived.
+        dispatchers.resume(&name).await?;
+    }
 }
 
 /// Resumes it once it has lost all of its leases, and waits until the fence refuses a result.
-pub(crate) async fn end(paused: Paused, dispatchers: &Fleet, pool: &PgPool, board: &Board) -> Result<Pause> {
-    let Paused { name, seconds, leases } = paused;
+pub(crate) async fn end(
+    Paused { name, seconds, leases }: Paused,
+    dispatchers: &Fleet,
+    scraper: &Scraper,
+    pool: &PgPool,
+    board: &Board,
+) -> Result<Pause> {
     while dispatchers.leases(&name, pool).await? > 0 {
         tokio::time::sleep(LOOK_AGAIN).await;
     }
 
-    let log_length = dispatchers.log(&name)?.len();
     let resumed_seconds = board.elapsed().as_secs_f64();
     dispatchers.resume(&name).await?;
     board.state(&name, "resumed");
     board.say(&format!("SIGCONT to {name}, since another dispatcher has taken over its messages"));
 
-    loop {
-        let log = dispatchers.log(&name)?;
-        if let Some(refusal) = log[log_length..].lines().find_map(|line| line.find(REFUSAL).map(|at| &line[at..])) {
-            board.say(&format!("the fence has refused the results of {name}, which logs: {refusal}"));
-            return Ok(Pause { name, paused_seconds: seconds, resumed_seconds, leases });
-        }
-        tokio::time::sleep(LOOK_AGAIN).await;
-    }
+    scraper.until(|peaks| peaks.lost_leases > 0.0).await;
+    board.say(&format!("the fence has refused the results of {name}, since its fencing tokens are stale"));
+    Ok(Pause { name, paused_seconds: seconds, resumed_seconds, leases })
 }

@@ -109,7 +109,7 @@ impl Report {
     }
 
     fn find_problems(&self, board: &Board) -> Vec<String> {
-        let Self { count, ledger, incidents: Incidents { outbox, inbox, pause }, .. } = self;
+        let Self { count, ledger, incidents: Incidents { outbox, inbox, .. }, .. } = self;
         let told = board.committed.load(Ordering::Relaxed);
         let mut problems = count.problems();
         problems.extend(ledger.problems(count.delivered));
@@ -138,10 +138,6 @@ impl Report {
                 count.missing.len(),
                 count.missing.iter().take(SHOWN).collect::<Vec<_>>()
             ),
-        );
-        require(
-            pause.leases > 0 && self.scrape.lost_leases > 0.0,
-            format!("the fence refused no result of {}", pause.name),
         );
         for (Side { kill, gate, dispatchers }, seq) in [(outbox, POISON_SEQ), (inbox, REJECTED_SEQ)] {
             require(

@@ -61,7 +61,7 @@ pub(crate) async fn run(
             producers::run(Shop { pool: pool.clone(), board: Arc::clone(&board) }, pace),
             gate::skip_unsendable(&outbox, &scraper, &board),
             gate::retry_rejected(&inbox, &pool, &board),
-            disturb_dispatchers(&dispatchers, &relays, &pool, &board),
+            disturb_dispatchers(&dispatchers, &relays, &scraper, &pool, &board),
             crashes::of_consumer(&consumers, lock, &pool, &board),
         )?;
 
@@ -114,6 +114,7 @@ pub(crate) async fn run(
 async fn disturb_dispatchers(
     dispatchers: &Fleet,
     relays: &Relays,
+    scraper: &Scraper,
     pool: &PgPool,
     board: &Board,
 ) -> Result<(Pause, Kill)> {
@@ -121,5 +122,5 @@ async fn disturb_dispatchers(
 
     let paused = pause::begin(dispatchers, relays, pool, board).await?;
     let kill = crashes::of_dispatcher(dispatchers, pool, board).await?;
-    Ok((pause::end(paused, dispatchers, pool, board).await?, kill))
+    Ok((pause::end(paused, dispatchers, scraper, pool, board).await?, kill))
 }

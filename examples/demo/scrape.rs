@@ -22,7 +22,7 @@ const LOST_LEASES: &str = "outbox_lease_lost_total";
 #[derive(Clone, Copy, Default, Serialize)]
 pub(crate) struct Peaks {
     oldest_pending_age_seconds: f64,
-    gates: f64,
+    pub(crate) gates: f64,
     pub(crate) lost_leases: f64,
 }
 
@@ -56,10 +56,10 @@ impl Scraper {
         Ok(*self.0.borrow())
     }
 
-    /// Waits until the metrics have shown a gate.
-    pub(crate) async fn until_gate(&self) {
+    /// Waits until the metrics have shown what `reached` asks for.
+    pub(crate) async fn until(&self, reached: impl FnMut(&Peaks) -> bool) {
         // The sender lives as long as this scraper, so the wait cannot fail.
-        let _ = self.0.subscribe().wait_for(|peaks| peaks.gates > 0.0).await;
+        let _ = self.0.subscribe().wait_for(reached).await;
     }
 }
 
