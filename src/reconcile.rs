@@ -283,7 +283,7 @@ impl Reconciliation {
     /// Like [`finish`](Self::finish), but records no metrics.
     async fn totals(mut self) -> Result<Totals, ReconcileError> {
         while self.step().await?.is_some() {}
-        let mut totals = self.tally.finish(&self.sides.parties, self.sides.setting_names.source)?;
+        let mut totals = self.tally.finish(&self.sides.parties, &self.sides.setting_names)?;
         totals.warnings.extend(self.candidates.unused_filters());
         if self.sides.parties.inbox
             && inbox::is_unverified(&self.sides.consumer).await.map_err(ReconcileError::Consumer)?

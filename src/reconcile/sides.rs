@@ -21,6 +21,7 @@ const LEGACY: &str = "outbox_consume";
 pub(crate) struct SettingNames {
     /// Its URL and its schema.
     pub(crate) consumer_database: String,
+    pub(crate) consumer_schema: &'static str,
     /// The name in its marks.
     pub(crate) consumer_name: &'static str,
     pub(crate) source: &'static str,
@@ -30,6 +31,7 @@ impl Default for SettingNames {
     fn default() -> Self {
         Self {
             consumer_database: "CONSUMER_DATABASE_URL and --consumer-schema".to_owned(),
+            consumer_schema: "--consumer-schema",
             consumer_name: "--consumer",
             source: "--source",
         }

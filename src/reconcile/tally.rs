@@ -4,6 +4,7 @@ use super::ReconcileError;
 use super::candidates::{Candidate, Origin};
 use super::consumer::{Lookup, State};
 use super::report::{Difference, Kind, Parties, Reason, Totals};
+use super::sides::SettingNames;
 use crate::message::MessageId;
 
 const MAX_IDS: usize = 1_000;
@@ -81,8 +82,9 @@ impl Tally {
         kind
     }
 
-    pub(super) fn finish(self, parties: &Parties, source_setting: &str) -> Result<Totals, ReconcileError> {
+    pub(super) fn finish(self, parties: &Parties, names: &SettingNames) -> Result<Totals, ReconcileError> {
         let Parties { source, consumer, .. } = parties;
+        let SettingNames { consumer_schema, consumer_name, source: source_setting, .. } = names;
         let mut totals = self.totals;
 
         if let Some((count, other)) = self.under_other_source {
@@ -100,7 +102,7 @@ impl Tally {
         if !self.has_records && totals.missing > 0 && totals.missing == totals.compared {
             totals.warnings.push(format!(
                 "consumer {consumer:?} has none of these messages of source {source:?}: unless that is \
-                 expected, check both databases, --consumer-schema, --consumer and --source"
+                 expected, check both databases, {consumer_schema}, {consumer_name} and {source_setting}"
             ));
         }
 

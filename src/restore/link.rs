@@ -185,6 +185,7 @@ impl Link {
             Syntax::Options => SettingNames::default(),
             Syntax::KeysOf(_) => SettingNames {
                 consumer_database: "its URL and `schema=`".to_owned(),
+                consumer_schema: "`schema=`",
                 consumer_name: "`name=`",
                 source: "`source=`",
             },

@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(
             polling.next(ClaimObservation { could_find_all: false, ..NOTHING_AT_ALL }),
             wait(2),
-            "what is held may come back"
+            "a claimed message may come back"
         );
         assert!(!polling.except(&["order".to_owned()]));
         assert_eq!(polling.next(NOTHING_AT_ALL), wait(3), "a queue is down");

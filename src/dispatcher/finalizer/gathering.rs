@@ -43,9 +43,17 @@ impl Gathering {
     pub(in crate::dispatcher) fn new(config: &DispatcherConfig) -> (watch::Sender<bool>, Self) {
         let (claimer, may_delay_results) = watch::channel(false);
         let interval = INTERVAL.min(config.lease / LEASE_SHARE);
-        let max_rows = config.batch_size;
-        let (rows, write_by, has_gathered, written_at) = Default::default();
-        (claimer, Self { may_delay_results, interval, max_rows, rows, write_by, has_gathered, written_at })
+
+        let gathering = Self {
+            may_delay_results,
+            interval,
+            max_rows: config.batch_size,
+            rows: 0,
+            write_by: None,
+            has_gathered: false,
+            written_at: None,
+        };
+        (claimer, gathering)
     }
 
     pub(super) fn add(&mut self, result: &Settlement, urgency: WriteUrgency, now: Instant) {

@@ -5,7 +5,7 @@
 -- What was not sent was not tried: a claim that was the first leaves no trace ($3).
 --
 -- Due as of now, because claimers scan from a position in (available_at, id) on that may be past the old one.
-WITH held AS MATERIALIZED (
+WITH fenced AS MATERIALIZED (
     SELECT v.id, v.lease_version, v.is_first
     FROM unnest($1::bigint[], $2::bigint[], $3::boolean[]) AS v (id, lease_version, is_first)
     CROSS JOIN LATERAL (
@@ -22,10 +22,10 @@ UPDATE outbox AS o
 SET status = 'pending',
     available_at = greatest(o.available_at, now()),
     attempts = greatest(o.attempts - 1, 0),
-    first_tried_at = CASE WHEN h.is_first THEN NULL ELSE o.first_tried_at END,
+    first_tried_at = CASE WHEN f.is_first THEN NULL ELSE o.first_tried_at END,
     lease_owner = NULL,
     lease_until = NULL
-FROM held AS h
-WHERE o.id = h.id
-  AND o.lease_version = h.lease_version
+FROM fenced AS f
+WHERE o.id = f.id
+  AND o.lease_version = f.lease_version
 RETURNING o.id AS "id!"
