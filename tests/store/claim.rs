@@ -111,6 +111,22 @@ async fn a_run_ends_before_a_row_that_is_dead_or_leased() {
     }
 }
 
+/// P2, P3: with a pending successor before that row, only the run rule ends the run.
+#[tokio::test]
+async fn a_run_does_not_pass_a_later_row_that_is_dead_or_leased() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    seed(&store, &["a", "a", "a", "a", "b", "b", "b", "b"].map(|a| (a, "e"))).await;
+    let messages = internals::claim(&store, &runs(4)).await.unwrap().messages;
+
+    let dead = Settlement::tried(&messages[2], Verdict::Dead { error: "broken".into() });
+    assert_eq!(internals::finalize(&store, &[dead]).await.unwrap(), [Finalized::Finalized]);
+    let untried = [0, 1, 3, 4, 5, 7].map(|at| Settlement::untried(&messages[at]));
+    assert_eq!(internals::release(&store, &untried).await.unwrap(), [Finalized::Finalized; 6]);
+
+    assert_eq!(claimed(&store, &runs(4)).await, [1, 2, 5, 6]);
+}
+
 #[tokio::test]
 async fn a_run_ends_before_a_scheduled_row() {
     let database = Database::new().await;
