@@ -205,11 +205,11 @@ async fn a_pool_that_is_too_small_is_a_problem_and_one_that_cannot_be_filled_a_w
     let [left, more] = numbers[..] else { panic!("{finding}") };
     // how many are open already is the pool's affair
     assert_eq!(more - left, 2, "{finding}");
-    let words = "PostgreSQL lets this role open N more connections, and the pool may open N more: reduce the pool size (minimum 3), or raise the connection limit of the server, the database or the role";
-    assert_eq!(
-        finding.replace(&left.to_string(), "N").replace(&more.to_string(), "N").replace("N at least", "minimum 3"),
-        words
+    let expected = format!(
+        "PostgreSQL lets this role open {left} more connections, and the pool may open {more} more: reduce the pool \
+         size (minimum 3), or raise the connection limit of the server, the database or the role"
     );
+    assert_eq!(*finding, expected);
 }
 
 /// It takes the 15 seconds that a look may take.
