@@ -10,8 +10,8 @@ TOOLS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/ordered-outbox
 export PATH := $(PATH):/usr/sbin:$(TOOLS)/oauth2-proxy/bin:$(TOOLS)/helm/bin:$(TOOLS)/kubernetes/bin:$(TOOLS)/opentofu/bin:$(TOOLS)/actionlint/bin:$(TOOLS)/mdbook/bin:$(TOOLS)/lychee/bin
 WITH_SERVICES := . localstack/env &&
 IMAGE ?= ordered-outbox
-# The latest release, 0.8.0.
-BASELINE ?= 2ea6aa28
+# The latest release, 0.9.0.
+BASELINE ?= be6f540f
 # Most tests wait for I/O, so run more of them than there are cores.
 TEST_THREADS := export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-8} &&
 DIST_TARGET := target$(if $(RUST_IMAGE),/container)
@@ -395,11 +395,11 @@ check-manual: manual ## Check the links and anchors in the site
 	@find target/manual -name '*.html' ! -name 404.html | $(LYCHEE)
 
 .PHONY: check-semver
-check-semver: ## Check that the API is compatible with the latest release [BASELINE=]
+check-semver: ## Report API breaks since the latest release, which need an upgrade step [BASELINE=]
 	@cargo semver-checks --package ordered-outbox --all-features --baseline-rev $(BASELINE) --release-type minor
 
 .PHONY: check-upgrade
-check-upgrade: up ## Upgrade each released program under load, and run released tests on the packages [CLIENTS=]
+check-upgrade: up ## Upgrade the latest release under load, and run its tests on the packages [CLIENTS=]
 	@cargo build --all-features --bin outbox --test project
 	@$(WITH_SERVICES) .ci/upgrade
 	@$(WITH_SERVICES) for client in $(CLIENTS); do \

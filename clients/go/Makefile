@@ -1,5 +1,5 @@
 # `test`, `check-upgrade` and `release-check` need DATABASE_URL, the URL of a PostgreSQL superuser.
-VERSION := v0.9.0
+VERSION := v0.10.0
 TARGET := $(abspath ../../target)
 BIN := $(TARGET)/clients/go
 STATICCHECK := $(BIN)/staticcheck-2026.1/bin/staticcheck

@@ -5,8 +5,8 @@ export PRISMA_HIDE_UPDATE_MESSAGE := 1
 BIN := node_modules/.bin
 EXTRAS := extras/node_modules/.bin
 DIST := ../../target/dist/clients/typescript
-# The commits of the releases since 0.4.0.
-RELEASES := ae9025d8 8397888c 03df969d c9e76797 2ea6aa28
+# The commit of the latest release.
+RELEASES := be6f540f
 NODE_TEST := node --enable-source-maps --test --test-reporter=spec --test-timeout=120000
 
 .DELETE_ON_ERROR:

@@ -63,7 +63,7 @@ impl Host {
         }
     }
 
-    /// Marks a check that a service has always been able to start without. Give every new check this mark.
+    /// Marks a check that a service has always been able to start without.
     pub(super) fn advisory(&self, check: Check) -> Check {
         match (self, check.state) {
             (Self::Service(_), State::Problem) => Check { state: State::Warning, ..check },

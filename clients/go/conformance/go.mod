@@ -8,7 +8,7 @@ require (
 	github.com/golang-migrate/migrate/v4 v4.19.1
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/lib/pq v1.12.3
-	github.com/ordered-outbox/ordered-outbox/clients/go v0.9.0
+	github.com/ordered-outbox/ordered-outbox/clients/go v0.10.0
 	github.com/pressly/goose/v3 v3.27.0
 	github.com/shopspring/decimal v1.6.0
 	go.opentelemetry.io/otel v1.41.0

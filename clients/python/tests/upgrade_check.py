@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from examples import EXAMPLES, Example, assert_books_a_payment, eventually, post, running
 
-RELEASES = {"0.4.0": "ae9025d8", "0.5.0": "8397888c", "0.6.0": "03df969d", "0.7.0": "c9e76797", "0.8.0": "2ea6aa28"}
+RELEASES = {"0.9.0": "be6f540f"}
 
 ROOT = Path(__file__).parents[1]
 SCRIPTS = Path(sys.executable).parent
@@ -45,8 +45,7 @@ def excluded_tests(release: str) -> list[str]:
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_a_releases_tests_pass(release: str, tmp_path: Path) -> None:
-    # Up to 0.6.0, a test reads a guide of its release.
-    folder = extract(release, tmp_path, "clients/python", "docs/guides")
+    folder = extract(release, tmp_path, "clients/python")
     shutil.copy(ROOT / "tests/upgrade_plugin.py", folder / "conftest.py")
     options = [f"--exclude={test}" for test in excluded_tests(release)]
     assert subprocess.run([SCRIPTS / "pytest", "-q", *options], cwd=folder).returncode == 0
@@ -58,7 +57,7 @@ def test_a_releases_example_books_a_payment(release: str, name: str, tmp_path: P
     assert_books_a_payment(EXAMPLES[name], extract(release, tmp_path, f"clients/python/example-{name}"), SCRIPTS)
 
 
-@pytest.mark.parametrize("release", [release for release in RELEASES if release != "0.4.0"])
+@pytest.mark.parametrize("release", RELEASES)
 def test_a_releases_shop_books_a_providers_webhook(release: str, tmp_path: Path) -> None:
     event = {"id": "evt-1", "type": "PaymentCaptured", "payment": "pay-1", "order": "order-1", "cents": 2249}
     body = json.dumps(event).encode()

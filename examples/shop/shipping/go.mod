@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/ordered-outbox/ordered-outbox/clients/go v0.9.0
+	github.com/ordered-outbox/ordered-outbox/clients/go v0.10.0
 )
 
 require (

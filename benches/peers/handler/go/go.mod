@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/ordered-outbox/ordered-outbox/clients/go v0.9.0
+	github.com/ordered-outbox/ordered-outbox/clients/go v0.10.0
 	github.com/riverqueue/river v0.51.2
 	github.com/riverqueue/river/riverdriver/riverpgxv5 v0.51.2
 )
