@@ -1,6 +1,6 @@
 //! Reads the kinds of dead messages, and counts gates by kind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Serialize, Serializer};
 
@@ -43,10 +43,18 @@ pub(crate) async fn gate_kinds(store: &Store, ids: &[MessageId]) -> Result<GateK
         let rows = query.fetch_all(store.executor()).await.map_err(failed("read the kinds of gates"))?;
         let with_effect: Vec<_> = rows.iter().filter(|row| row.has_effect).map(|row| row.id).collect();
         let effects = effects(store, &with_effect, rows.iter().all(|row| row.has_privilege)).await?;
+        let aggregates: Vec<_> = rows.iter().filter(|row| row.has_waits).map(|row| row.aggregate_id.as_str()).collect();
+        let waiting = waiting_gates(store, &aggregates).await?;
+
         for row in rows {
             let mut kinds =
                 GateKind::stored_with(row.lease_version, row.error_code.as_deref(), row.last_error.as_deref());
             let error = row.last_error.as_deref().unwrap_or_default();
+
+            // A message that was a gate before the wait began keeps its code.
+            if waiting.contains(&row.id) && !kinds.contains(&GateKind::MissingPredecessor) {
+                kinds.push(GateKind::MissingPredecessor);
+            }
 
             // The records decide this, as they do for a retry. They also cover what older dispatchers gated.
             match effects.get(&row.id) {
@@ -62,6 +70,15 @@ pub(crate) async fn gate_kinds(store: &Store, ids: &[MessageId]) -> Result<GateK
         }
     }
     Ok(GateKinds(found))
+}
+
+/// The gates at which these aggregates wait for a predecessor.
+async fn waiting_gates(store: &Store, aggregates: &[&str]) -> Result<BTreeSet<MessageId>, StoreError> {
+    if aggregates.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let query = sqlx::query_file_scalar!("src/inspect/sql/gate_waits.sql", aggregates as &[&str]);
+    query.fetch_all(store.executor()).await.map(BTreeSet::from_iter).map_err(failed("read the kinds of gates"))
 }
 
 /// A login with the privilege calls `outbox_effects` itself, which a consumer with an older schema has too.

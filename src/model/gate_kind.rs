@@ -9,6 +9,7 @@ use serde::Serialize;
 /// order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) enum GateKind {
+    MissingPredecessor,
     ChangedReplay,
     ConflictingId,
     PossibleDuplicate,
@@ -38,6 +39,19 @@ pub(crate) struct Guidance {
     pub(crate) replace: &'static str,
     pub(crate) skip: &'static str,
 }
+
+const MISSING_PREDECESSOR: Guidance = Guidance {
+    code: "MissingPredecessor",
+    guards_promise: true,
+    meaning: "The inbox lacks an earlier message of this aggregate. Once that arrives, all are applied in order \
+              without a command.",
+    check: "Bring the missing message back with the command `reconcile --repair`, or redrive it from the dead-letter \
+            queue. If it is gone for good, end the wait with the command `stop-waiting`. If a subscription filters \
+            on a header or the body, set `wait-for-predecessors = false` for the inbox.",
+    retry: "A retry is rejected, because the message would overtake the missing one.",
+    replace: "A replacement is rejected, because the message would overtake the missing one.",
+    skip: "A skip is rejected, because later messages would overtake the missing one.",
+};
 
 const CHANGED_REPLAY: Guidance = Guidance {
     code: "ChangedReplay",
@@ -180,7 +194,8 @@ const FAILED: Guidance = Guidance {
 const NEVER_DELIVERED: &str = "A skip never delivers the message, and lets its aggregate continue.";
 
 impl GateKind {
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
+        Self::MissingPredecessor,
         Self::ChangedReplay,
         Self::ConflictingId,
         Self::PossibleDuplicate,
@@ -197,6 +212,7 @@ impl GateKind {
 
     pub(crate) const fn guidance(self) -> &'static Guidance {
         match self {
+            Self::MissingPredecessor => &MISSING_PREDECESSOR,
             Self::ChangedReplay => &CHANGED_REPLAY,
             Self::ConflictingId => &CONFLICTING_ID,
             Self::PossibleDuplicate => &POSSIBLE_DUPLICATE,

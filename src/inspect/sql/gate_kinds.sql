@@ -3,14 +3,15 @@
 -- A message that is missing from the result is not dead.
 --
 -- `outbox reconcile` runs this in its consumer's database, which may have an older schema.
-SELECT o.id AS "id!", o.lease_version AS "lease_version!", o.error_code, o.last_error,
+SELECT o.id AS "id!", o.aggregate_id AS "aggregate_id!", o.lease_version AS "lease_version!", o.error_code, o.last_error,
        -- outbox_effects finds no contradiction without one of these rows.
        ((SELECT true FROM outbox_applied AS a WHERE a.message_id = o.id LIMIT 1)
         OR (SELECT true FROM outbox_response AS s WHERE s.message_id = o.id LIMIT 1)) IS TRUE AS "has_effect!",
-       has_function_privilege('outbox_effects(bigint[])', 'EXECUTE') AS "has_privilege!"
+       has_function_privilege('outbox_effects(bigint[])', 'EXECUTE') AS "has_privilege!",
+       to_regclass('outbox_wait') IS NOT NULL AS "has_waits!"
 FROM unnest($1::bigint[]) AS wanted (id)
 CROSS JOIN LATERAL (
-    SELECT o.id, o.status, o.lease_version, o.error_code, o.last_error
+    SELECT o.id, o.aggregate_id, o.status, o.lease_version, o.error_code, o.last_error
     FROM outbox AS o
     WHERE o.id = wanted.id
     LIMIT 1) AS o
