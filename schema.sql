@@ -29,7 +29,8 @@ CREATE TYPE outbox_incoming AS (
     kafka jsonb,
     id bigint,
     last_error text,
-    error_code text
+    error_code text,
+    link text
 );
 
 --- type outbox_verdict
@@ -121,6 +122,33 @@ CREATE INDEX outbox_ready ON outbox USING btree (available_at, id)
 CREATE INDEX outbox_unfinished ON outbox USING btree (aggregate_id, id)
     WHERE (status = ANY (ARRAY['pending'::text, 'processing'::text, 'dead'::text]));
 
+--- table outbox_absent
+CREATE TABLE outbox_absent (
+    aggregate_id text COLLATE "C" NOT NULL,
+    source text COLLATE "C" NOT NULL,
+    outbox_id bigint NOT NULL,
+    state text COLLATE "C" NOT NULL,
+    event_type text,
+    is_from_topic boolean NOT NULL DEFAULT false,
+    noted_at timestamp with time zone NOT NULL DEFAULT now()
+);
+
+--- constraint outbox_absent_pkey on outbox_absent
+ALTER TABLE outbox_absent ADD CONSTRAINT outbox_absent_pkey
+    PRIMARY KEY (aggregate_id, source, outbox_id);
+
+--- constraint outbox_absent_state_known on outbox_absent
+ALTER TABLE outbox_absent ADD CONSTRAINT outbox_absent_state_known
+    CHECK (state = ANY (ARRAY['awaited'::text, 'discarded'::text, 'excluded'::text, 'abandoned'::text]));
+
+--- index outbox_absent_age on outbox_absent
+CREATE INDEX outbox_absent_age ON outbox_absent USING btree (noted_at)
+    WHERE (state = 'discarded'::text);
+
+--- index outbox_absent_awaited on outbox_absent
+CREATE INDEX outbox_absent_awaited ON outbox_absent USING btree (aggregate_id, source, outbox_id)
+    WHERE (state = 'awaited'::text);
+
 --- table outbox_adopt_dropped
 CREATE TABLE outbox_adopt_dropped (
     name text COLLATE "C" NOT NULL,
@@ -196,7 +224,7 @@ ALTER SEQUENCE outbox_audit_id_seq SET LOGGED;
 
 --- constraint outbox_audit_action_known on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_action_known
-    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text, 'acknowledge'::text, 'add'::text, 'remove'::text, 'rename'::text, 'unskip'::text, 'heal'::text, 'reorder'::text]));
+    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text, 'acknowledge'::text, 'add'::text, 'remove'::text, 'rename'::text, 'unskip'::text, 'heal'::text, 'reorder'::text, 'abandon'::text]));
 
 --- constraint outbox_audit_by_not_empty on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_by_not_empty
@@ -449,7 +477,8 @@ ALTER SEQUENCE outbox_horizon SET LOGGED;
 CREATE TABLE outbox_identity (
     one boolean NOT NULL DEFAULT true,
     source text COLLATE "C" NOT NULL DEFAULT outbox_location(),
-    location text NOT NULL DEFAULT outbox_location()
+    location text NOT NULL DEFAULT outbox_location(),
+    waits_for_predecessors boolean NOT NULL DEFAULT true
 );
 
 --- constraint outbox_identity_one_row on outbox_identity
@@ -493,6 +522,17 @@ CREATE TABLE outbox_purge_bound (
 --- constraint outbox_purge_bound_pkey on outbox_purge_bound
 ALTER TABLE outbox_purge_bound ADD CONSTRAINT outbox_purge_bound_pkey
     PRIMARY KEY (slot);
+
+--- table outbox_reading
+CREATE TABLE outbox_reading (
+    queue text COLLATE "C" NOT NULL,
+    stream text COLLATE "C" NOT NULL,
+    since timestamp with time zone NOT NULL DEFAULT now()
+);
+
+--- constraint outbox_reading_pkey on outbox_reading
+ALTER TABLE outbox_reading ADD CONSTRAINT outbox_reading_pkey
+    PRIMARY KEY (queue, stream);
 
 --- table outbox_received
 CREATE TABLE outbox_received (
@@ -875,6 +915,17 @@ ALTER TABLE outbox_unhandled ADD CONSTRAINT outbox_unhandled_pkey
 
 --- index outbox_unhandled_type on outbox_unhandled
 CREATE INDEX outbox_unhandled_type ON outbox_unhandled USING btree (event_type, message_id);
+
+--- table outbox_wait
+CREATE TABLE outbox_wait (
+    aggregate_id text COLLATE "C" NOT NULL,
+    message_id bigint NOT NULL,
+    since timestamp with time zone NOT NULL DEFAULT now()
+);
+
+--- constraint outbox_wait_pkey on outbox_wait
+ALTER TABLE outbox_wait ADD CONSTRAINT outbox_wait_pkey
+    PRIMARY KEY (aggregate_id);
 
 --- table outbox_watermark
 CREATE TABLE outbox_watermark (
@@ -1597,7 +1648,7 @@ BEGIN
     SELECT * INTO move FROM outbox_reordered AS r WHERE r.former_id = key_id;
     IF FOUND AND move.key_revision IS DISTINCT FROM revision THEN
         PERFORM outbox_apply_reject(key_id, format(
-            'was moved by an operator, and is now message %s, so this request is stale: roll back', move.message_id));
+            'was moved behind a late message, and is now message %s, so this request is stale: roll back', move.message_id));
     END IF;
     RETURN move.message_id;
 END
@@ -1769,6 +1820,44 @@ BEGIN
             FROM outbox_audit AS a
             WHERE a.kind = 'queue' AND a.name = ANY (names) AND a.answered_at >= stored_since
               AND (a.action = 'add' OR a.action = 'resend' AND a.after ->> 'purpose' = 'restore'));
+END
+$function$;
+
+--- function outbox_begin_wait(text, text, bigint)
+CREATE OR REPLACE FUNCTION outbox_begin_wait(aggregate text, sender text, missing_id bigint)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    last_tried bigint;
+    gate_id bigint;
+BEGIN
+    IF EXISTS (SELECT FROM outbox_wait AS w WHERE w.aggregate_id = aggregate) THEN
+        RETURN;
+    END IF;
+
+    -- A claim can take the message until it is locked.
+    LOOP
+        last_tried := outbox_last_tried(aggregate, sender, missing_id);
+        SELECT r.message_id INTO gate_id
+        FROM (SELECT r.message_id FROM outbox_received AS r
+              WHERE r.aggregate_id = aggregate AND r.source = sender AND r.outbox_id > last_tried
+              ORDER BY r.message_id + 0 OFFSET 0) AS r
+        WHERE outbox_is_untried(r.message_id)
+        LIMIT 1;
+        IF NOT FOUND THEN
+            RETURN;
+        END IF;
+
+        PERFORM FROM outbox AS o WHERE o.id = gate_id FOR UPDATE;
+        EXIT WHEN outbox_is_untried(gate_id);
+    END LOOP;
+
+    UPDATE outbox AS o
+    SET status = 'dead', parked = false, died_at = now(), newest_at_death = 0, error_code = 'MissingPredecessor',
+        last_error = 'MissingPredecessor: it waits for an earlier message of its aggregate'
+    WHERE o.id = gate_id AND o.died_at IS NULL;
+    INSERT INTO outbox_wait (aggregate_id, message_id) VALUES (aggregate, gate_id);
 END
 $function$;
 
@@ -1959,6 +2048,7 @@ DECLARE
     ids text[] := own_ids;
     known outbox_received;
     is_same_id boolean;
+    is_same_digest boolean;
     is_same_group boolean;
     may_be_same_id boolean;
     is_same_time boolean;
@@ -1974,16 +2064,21 @@ BEGIN
         is_same_group := known.aggregate_id = message.aggregate_id;
         may_be_same_id := known.producer_id = ANY (own_ids)
             AND (known.source = message.source OR no_source IN (known.source, message.source));
-        IF is_same_id AND is_same_group AND coalesce(known.digest = message.digest, true) THEN
+        is_same_digest := known.digest = message.digest;
+        IF NOT is_same_digest AND may_be_same_id AND message.outbox_id IS NOT NULL THEN
+            is_same_digest := outbox_had_link_digested(message, known);
+        END IF;
+
+        IF is_same_id AND is_same_group AND coalesce(is_same_digest, true) THEN
             RETURN ('drop', NULL, NULL)::outbox_verdict;
         -- Without the time of writing, equal contents could come from two outboxes.
-        ELSIF may_be_same_id AND known.digest = message.digest AND message.headers ? 'outbox:time'
+        ELSIF may_be_same_id AND is_same_digest AND message.headers ? 'outbox:time'
             AND (is_same_group OR message.aggregate_id = 'no-group:' || message.outbox_id)
         THEN
             RETURN ('drop', NULL, NULL)::outbox_verdict;
         ELSIF is_same_id AND message.source <> no_source THEN
             conflicting := known.message_id;
-        ELSIF known.digest = message.digest THEN
+        ELSIF is_same_digest THEN
             alike := known.message_id;
         ELSIF may_be_same_id AND is_same_group THEN
             conflicting := known.message_id;
@@ -2179,9 +2274,10 @@ AS $function$
 DECLARE
     no_source CONSTANT text := 'outbox:unknown';
     header CONSTANT text COLLATE "C" := message.headers ->> 'outbox-cause';
-    suffix CONSTANT text := '#' || message.producer_id;
     own outbox_received_cause;
     original_sender text;
+    original_digest bytea;
+    as_linked outbox_incoming;
 BEGIN
     IF message.outbox_id IS NULL OR length(header) > 8000
         OR split_part(header, ';', 5) <> message.producer_id
@@ -2192,16 +2288,7 @@ BEGIN
     own.key := split_part(header, ';', 2);
     own.place := split_part(header, ';', 3);
     own.handling := split_part(header, ';', 4);
-    -- The digest omits what differs in every replay: the id, also in an unordered message's aggregate
-    -- id, the time, the trace context, and the headers that a tracer or a replicator has added.
-    own.digest := sha256(convert_to(jsonb_build_array(
-        own.key, message.aggregate_type, message.event_type, message.payload,
-        CASE WHEN right(message.aggregate_id, length(suffix)) = suffix
-             THEN left(message.aggregate_id, 1 - length(suffix)) ELSE message.aggregate_id END,
-        (SELECT jsonb_object_agg(h.key, h.value) FROM jsonb_each(message.headers) AS h
-         WHERE lower(h.key COLLATE "C") NOT IN ('outbox-cause', 'traceparent', 'tracestate')
-           AND (message.kafka -> 'added' ? h.key) IS NOT TRUE
-           AND NOT starts_with(h.key, 'outbox:')))::text, getdatabaseencoding()));
+    own.digest := outbox_replay_digest(message, own.key);
 
     -- The two can be of different aggregates, and so be stored concurrently. The unique index makes
     -- the second wait, and it then decides again.
@@ -2217,18 +2304,27 @@ BEGIN
                             AND r.is_dropped OFFSET 0)
         ORDER BY c.place <> own.place, c.place LIMIT 1;
         own.is_dropped := FOUND;
-        IF own.is_dropped THEN
-            -- If earlier versions differ, it may equal the one that an operator has rejected.
-            own.is_dropped := NOT EXISTS (
-                SELECT FROM outbox_received_cause AS r
-                WHERE r.original_id = own.original_id AND NOT r.is_dropped AND r.handling <> own.handling);
-        ELSE
-            SELECT c.message_id, c.sender INTO own.original_id, original_sender
+        IF NOT own.is_dropped THEN
+            SELECT c.message_id, c.sender, c.digest INTO own.original_id, original_sender, original_digest
             FROM outbox_received_cause AS c
             WHERE c.key = own.key AND c.place = own.place AND c.original_id IS NULL
               AND c.handling <> own.handling
               AND (c.sender = message.source OR no_source IN (c.sender, message.source))
             ORDER BY c.sender <> message.source LIMIT 1;
+
+            -- Up to schema 52, an inbox took the original's link for a header, and digested it.
+            IF original_sender = message.source AND message.source <> no_source THEN
+                as_linked := message;
+                SELECT message.headers || jsonb_build_object('outbox-link', o.headers -> 'outbox-link')
+                INTO as_linked.headers FROM outbox AS o WHERE o.id = own.original_id AND o.headers ? 'outbox-link';
+                own.is_dropped := FOUND AND (original_digest = outbox_replay_digest(as_linked, own.key)) IS TRUE;
+            END IF;
+        END IF;
+        IF own.is_dropped THEN
+            -- If earlier versions differ, it may equal the one that an operator has rejected.
+            own.is_dropped := NOT EXISTS (
+                SELECT FROM outbox_received_cause AS r
+                WHERE r.original_id = own.original_id AND NOT r.is_dropped AND r.handling <> own.handling);
         END IF;
         INSERT INTO outbox_received_cause (message_id, original_id, handling, key, place, is_dropped,
                                            sender, source, producer_id, digest)
@@ -2446,7 +2542,12 @@ BEGIN
         DELETE FROM outbox_repeat WHERE true;
         DELETE FROM outbox_unhandled WHERE true;
         DELETE FROM outbox_reordered WHERE true;
+        DELETE FROM outbox_wait WHERE true;
+        DELETE FROM outbox_absent WHERE state = 'awaited';
         RETURN NULL;
+    END IF;
+    IF EXISTS (SELECT FROM outbox_wait) THEN
+        DELETE FROM outbox_wait AS w USING deleted AS d WHERE (w.aggregate_id, w.message_id) = (d.aggregate_id, d.id);
     END IF;
     IF EXISTS (SELECT FROM outbox_replaced) THEN
         DELETE FROM outbox_replaced AS r WHERE r.message_id IN (SELECT d.id FROM deleted AS d);
@@ -2731,7 +2832,7 @@ DECLARE
     audited_key text;
 BEGIN
     FOREACH given_id IN ARRAY ids LOOP
-        -- `outbox reorder` gives a message a new id, and its older audit entries keep the former ones.
+        -- A move behind a late message gives a message a new id, and its older audit entries keep the former ones.
         next_id := coalesce((SELECT r.message_id FROM outbox_reordered AS r WHERE r.former_id = given_id), given_id);
         audited_names := next_id::text
             || ARRAY(SELECT r.former_id::text FROM outbox_reordered AS r WHERE r.message_id = next_id);
@@ -2769,6 +2870,31 @@ BEGIN
 END
 $function$;
 
+--- function outbox_exclude(text, text[], bigint[])
+CREATE OR REPLACE FUNCTION outbox_exclude(sender text, aggregate_ids text[], outbox_ids bigint[])
+ RETURNS bigint
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    excluded bigint;
+BEGIN
+    PERFORM outbox_lock_aggregates(aggregate_ids);
+
+    UPDATE outbox_absent AS a SET state = 'excluded', noted_at = now()
+    FROM unnest(aggregate_ids, outbox_ids) AS m (aggregate_id, outbox_id)
+    WHERE (a.aggregate_id, a.source, a.outbox_id) = (m.aggregate_id, sender, m.outbox_id) AND a.state = 'awaited';
+    GET DIAGNOSTICS excluded = ROW_COUNT;
+
+    PERFORM outbox_place(m.aggregate_id) FROM (SELECT DISTINCT unnest(aggregate_ids)) AS m (aggregate_id);
+    RETURN excluded;
+END
+$function$;
+
 --- function outbox_fall_behind(text)
 CREATE OR REPLACE FUNCTION outbox_fall_behind(inbox_name text)
  RETURNS integer
@@ -2798,6 +2924,82 @@ BEGIN
             'dispatcher to 0.6.0', inbox_name, dispatcher USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     RETURN consumer;
+END
+$function$;
+
+--- function outbox_follow_links(outbox_incoming[])
+CREATE OR REPLACE FUNCTION outbox_follow_links(messages outbox_incoming[])
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    message outbox_incoming;
+    doubtful integer[];
+    place integer;
+    lacking record;
+BEGIN
+    -- The usual message has its predecessor, nothing is awaited in its aggregate, and it is no first of its kind.
+    doubtful := ARRAY(
+        SELECT m.place
+        FROM (SELECT (unnest(messages)).aggregate_id COLLATE "C", (unnest(messages)).source COLLATE "C",
+                     (unnest(messages)).link, generate_subscripts(messages, 1) AS place) AS m
+        WHERE EXISTS (SELECT FROM outbox_absent AS a
+                      WHERE a.aggregate_id = m.aggregate_id AND a.state = 'awaited' OFFSET 0)
+           OR m.link IS NOT NULL AND NOT EXISTS (
+                  SELECT FROM outbox_reading AS r
+                  WHERE r.queue = split_part(m.link, ' ', 1) COLLATE "C"
+                    AND r.stream = CASE WHEN split_part(m.link, ' ', 3) = 'queue' THEN ''
+                                        ELSE outbox_stream(m.source, messages[m.place].aggregate_type,
+                                                           messages[m.place].event_type) END COLLATE "C"
+                  OFFSET 0)
+           OR split_part(m.link, ' ', 5) <> '' AND NOT EXISTS (
+                  SELECT FROM outbox_received AS r
+                  WHERE r.aggregate_id = m.aggregate_id AND r.source = m.source
+                    AND r.outbox_id = nullif(split_part(m.link, ' ', 5), '')::bigint OFFSET 0));
+    IF doubtful = '{}' THEN
+        RETURN false;
+    END IF;
+
+    -- Sorted, because a concurrent store may insert the same rows. A discarded type is not being read.
+    INSERT INTO outbox_reading (queue, stream)
+    SELECT DISTINCT split_part(m.link, ' ', 1),
+           CASE WHEN split_part(m.link, ' ', 3) = 'queue' THEN ''
+                ELSE outbox_stream(m.source, m.aggregate_type, m.event_type) END
+    FROM unnest(messages) AS m
+    WHERE split_part(m.link, ' ', 3) = 'queue' OR m.link IS NOT NULL AND m.payload IS NOT NULL
+    ORDER BY 1, 2
+    ON CONFLICT DO NOTHING;
+
+    FOREACH place IN ARRAY doubtful LOOP
+        message := messages[place];
+        DELETE FROM outbox_absent AS a
+        WHERE (a.aggregate_id, a.source, a.outbox_id) = (message.aggregate_id, message.source, message.outbox_id)
+          AND a.state = 'awaited';
+        IF FOUND AND message.payload IS NULL THEN
+            INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state)
+            VALUES (message.aggregate_id, message.source, message.outbox_id, 'discarded');
+        END IF;
+
+        IF split_part(message.link, ' ', 5) <> '' AND outbox_lacks_predecessor(message) THEN
+            INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state, event_type, is_from_topic)
+            VALUES (message.aggregate_id, message.source, split_part(message.link, ' ', 5)::bigint, 'awaited',
+                    outbox_percent_decode(nullif(split_part(message.link, ' ', 8), '')),
+                    split_part(message.link, ' ', 3) = 'topic');
+        END IF;
+    END LOOP;
+
+    FOR lacking IN
+        SELECT arrived.aggregate_id, arrived.source, first.outbox_id
+        FROM (SELECT DISTINCT messages[d.place].aggregate_id COLLATE "C", messages[d.place].source COLLATE "C"
+              FROM unnest(doubtful) AS d (place)) AS arrived (aggregate_id, source)
+        CROSS JOIN LATERAL (
+            SELECT a.outbox_id FROM outbox_absent AS a
+            WHERE a.aggregate_id = arrived.aggregate_id AND a.source = arrived.source AND a.state = 'awaited'
+            ORDER BY a.outbox_id LIMIT 1) AS first
+    LOOP
+        PERFORM outbox_begin_wait(lacking.aggregate_id, lacking.source, lacking.outbox_id);
+    END LOOP;
+    RETURN true;
 END
 $function$;
 
@@ -2895,6 +3097,30 @@ BEGIN
     -- its first id was drawn before this waited
     NEW.id := nextval(ids);
     RETURN NEW;
+END
+$function$;
+
+--- function outbox_had_link_digested(outbox_incoming, outbox_received)
+CREATE OR REPLACE FUNCTION outbox_had_link_digested(message outbox_incoming, known outbox_received)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    link CONSTANT text := coalesce(
+        (SELECT o.headers ->> 'outbox-link' FROM outbox AS o WHERE o.id = known.message_id),
+        substr(message.link, strpos(message.link, ' ') + 1));
+    attributes jsonb;
+BEGIN
+    IF link IS NULL THEN
+        RETURN false;
+    END IF;
+
+    attributes := message.headers
+        - '{traceparent,tracestate,outbox:body,outbox:source,outbox:id,outbox:time,outbox:moved-to}'::text[]
+        || jsonb_strip_nulls(jsonb_build_object(
+            'outbox-link', link, 'aggregate-type', message.aggregate_type, 'event-type', message.event_type,
+            'created-at', CASE WHEN split_part(link, ' ', 3) = '-' THEN message.headers -> 'outbox:time' END));
+    RETURN known.digest = sha256(convert_to(attributes::text || (message.payload #>> '{}'), getdatabaseencoding()));
 END
 $function$;
 
@@ -2997,6 +3223,26 @@ BEGIN
 END
 $function$;
 
+--- function outbox_is_untried(bigint)
+CREATE OR REPLACE FUNCTION outbox_is_untried(message_id bigint)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    message record;
+BEGIN
+    SELECT o.status, o.lease_version, o.first_tried_at INTO message FROM outbox AS o WHERE o.id = message_id;
+    IF (message.status IN ('pending', 'dead') AND message.first_tried_at IS NULL) IS NOT TRUE THEN
+        RETURN false;
+    END IF;
+
+    RETURN NOT EXISTS (
+        SELECT FROM outbox_applied AS a WHERE a.message_id = outbox_is_untried.message_id
+        UNION ALL
+        SELECT FROM outbox_reordered AS r WHERE r.message_id = outbox_is_untried.message_id AND message.lease_version > 0);
+END
+$function$;
+
 --- function outbox_keep_identity()
 CREATE OR REPLACE FUNCTION outbox_keep_identity()
  RETURNS trigger
@@ -3028,6 +3274,17 @@ BEGIN
 END
 $function$;
 
+--- function outbox_knows_order(text, bigint[])
+CREATE OR REPLACE FUNCTION outbox_knows_order(aggregate text, late bigint[])
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    RETURN 'outbox:unknown' <> ALL (outbox_receive_sources(aggregate))
+        AND NOT EXISTS (SELECT FROM outbox AS o WHERE o.id = ANY (late) AND o.headers ? 'outbox:moved-to');
+END
+$function$;
+
 --- function outbox_lacking(text, text[], text[], bigint[])
 CREATE OR REPLACE FUNCTION outbox_lacking(server_key text, sources text[], aggregate_ids text[], ids bigint[])
  RETURNS bigint[]
@@ -3052,6 +3309,87 @@ BEGIN
                           WHERE known.aggregate_id = m.aggregate_id AND known.source = ANY (own_sources))
           AND (m.id <= (SELECT max(e.outbox_id) FROM outbox_received_expired AS e
                         WHERE e.aggregate_id = m.aggregate_id AND e.source = ANY (sources))) IS NOT TRUE);
+END
+$function$;
+
+--- function outbox_lacks_predecessor(outbox_incoming)
+CREATE OR REPLACE FUNCTION outbox_lacks_predecessor(message outbox_incoming)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    sources CONSTANT text[] := ARRAY[message.source, 'outbox:unknown'];
+    link CONSTANT text[] := string_to_array(message.link, ' ');
+    previous_id CONSTANT bigint := link[5];
+    previous_tried_at CONSTANT timestamptz := to_timestamp(link[6]::bigint / 1000000.0);
+    previous_type CONSTANT text := outbox_percent_decode(link[8]);
+    unversioned CONSTANT text := regexp_replace(previous_type COLLATE "C", '([.]v[0-9]+)+$', '');
+    own_stream text := '';
+BEGIN
+    -- The inbox has it, had it before its retention, discarded it, or knows that it is missing.
+    PERFORM FROM outbox_received AS r
+    WHERE r.aggregate_id = message.aggregate_id AND r.source = ANY (sources) AND r.outbox_id = previous_id
+    UNION ALL
+    SELECT FROM outbox_received_expired AS e
+    WHERE e.aggregate_id = message.aggregate_id AND e.source = ANY (sources) AND e.outbox_id >= previous_id
+    UNION ALL
+    SELECT FROM outbox_absent AS a
+    WHERE a.aggregate_id = message.aggregate_id AND a.source = ANY (sources) AND a.outbox_id = previous_id;
+    IF FOUND OR EXISTS (SELECT FROM outbox_identity AS i WHERE NOT i.waits_for_predecessors) THEN
+        RETURN false;
+    END IF;
+
+    -- A duplicate's turn has passed. Only what this transaction has recorded is new.
+    PERFORM FROM outbox_received AS r
+    WHERE (r.aggregate_id, r.source, r.outbox_id) = (message.aggregate_id, message.source, message.outbox_id)
+      AND r.received_at = now()
+    UNION ALL
+    SELECT FROM outbox_absent AS a
+    WHERE (a.aggregate_id, a.source, a.outbox_id) = (message.aggregate_id, message.source, message.outbox_id)
+      AND a.state = 'discarded' AND a.noted_at = now();
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+
+    -- The record of a discard expires without a trace, after 30 days at the earliest.
+    IF previous_tried_at < now() - interval '30 days'
+        AND EXISTS (SELECT FROM outbox_discard AS d WHERE d.event_type IN (unversioned, '*'))
+    THEN
+        RETURN false;
+    END IF;
+
+    -- A subscription may filter out the types that the inbox does not take, or has never seen.
+    IF link[3] = 'topic' THEN
+        IF EXISTS (SELECT FROM outbox_subscription)
+            AND NOT EXISTS (SELECT FROM outbox_subscription AS s WHERE s.event_type = unversioned)
+        THEN
+            RETURN false;
+        END IF;
+        own_stream := outbox_stream(message.source, outbox_percent_decode(link[7]), previous_type);
+    END IF;
+
+    -- What was sent before the inbox joined went to another consumer, or to none.
+    RETURN EXISTS (SELECT FROM outbox_reading AS r
+                   WHERE r.queue = link[1] AND r.stream = own_stream AND r.since <= previous_tried_at);
+END
+$function$;
+
+--- function outbox_last_tried(text, text, bigint)
+CREATE OR REPLACE FUNCTION outbox_last_tried(aggregate text, sender text, above_id bigint)
+ RETURNS bigint
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    RETURN greatest(
+        above_id,
+        (SELECT e.outbox_id FROM outbox_received_expired AS e WHERE (e.aggregate_id, e.source) = (aggregate, sender)),
+        (SELECT r.outbox_id
+         FROM (SELECT r.message_id, r.outbox_id FROM outbox_received AS r
+               WHERE r.aggregate_id = aggregate AND r.source = sender AND r.outbox_id > above_id
+               ORDER BY r.outbox_id DESC OFFSET 0) AS r
+         WHERE NOT outbox_is_untried(r.message_id)
+           AND (SELECT c.original_id FROM outbox_received_cause AS c WHERE c.message_id = r.message_id) IS NULL
+         LIMIT 1));
 END
 $function$;
 
@@ -3170,6 +3508,24 @@ BEGIN
         cluster_id,
         (SELECT d.oid FROM pg_database AS d WHERE d.datname = current_database()),
         'outbox'::regclass::oid)), 12);
+END
+$function$;
+
+--- function outbox_lock_aggregates(text[])
+CREATE OR REPLACE FUNCTION outbox_lock_aggregates(aggregates text[])
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    arrival outbox_incoming;
+    arrivals outbox_incoming[] := '{}';
+    aggregate text;
+BEGIN
+    FOREACH aggregate IN ARRAY aggregates LOOP
+        arrival.aggregate_id := aggregate;
+        arrivals := array_append(arrivals, arrival);
+    END LOOP;
+    PERFORM outbox_store_lock(arrivals, false, false);
 END
 $function$;
 
@@ -3525,6 +3881,96 @@ AS $function$
     FROM string_to_table(plain, NULL) WITH ORDINALITY AS c (letter, place)
 $function$;
 
+--- function outbox_place(text, integer)
+CREATE OR REPLACE FUNCTION outbox_place(aggregate text, max_messages integer DEFAULT 200)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    unfinished bigint[];
+    last_tried_row bigint;
+    admitted bigint[];
+    moved bigint[];
+    moved_id bigint;
+    new_id bigint;
+    gate_id bigint;
+BEGIN
+    IF NOT EXISTS (SELECT FROM outbox_wait AS w WHERE w.aggregate_id = aggregate)
+        OR EXISTS (SELECT FROM outbox_absent AS a WHERE a.aggregate_id = aggregate AND a.state = 'awaited')
+    THEN
+        RETURN;
+    END IF;
+
+    -- A claim skips these rows, and later finds none under the id that it saw.
+    unfinished := ARRAY(
+        SELECT o.id FROM outbox AS o
+        WHERE (o.aggregate_id, o.id) > (aggregate, 0) AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
+          AND o.status IN ('pending', 'processing', 'dead')
+        ORDER BY o.aggregate_id, o.id LIMIT max_messages + 1 FOR UPDATE);
+    IF cardinality(unfinished) > max_messages THEN
+        RETURN;
+    END IF;
+    SELECT coalesce(max(u.id), 0) INTO last_tried_row FROM unnest(unfinished) AS u (id) WHERE NOT outbox_is_untried(u.id);
+
+    WITH plan AS MATERIALIZED (
+        SELECT * FROM outbox_reorder_plan(aggregate, last_tried_row)
+    ), tried AS MATERIALIZED (
+        SELECT p.source, outbox_last_tried(aggregate, p.source, min(p.outbox_id)) AS outbox_id
+        FROM plan AS p WHERE p.is_admitted GROUP BY p.source
+    )
+    SELECT coalesce(array_agg(p.id) FILTER (WHERE p.is_admitted AND p.outbox_id >= t.outbox_id), '{}'),
+           coalesce(array_agg(p.id ORDER BY p.place) FILTER (WHERE p.must_move), '{}')
+    INTO admitted, moved FROM plan AS p LEFT JOIN tried AS t ON t.source = p.source;
+    IF NOT outbox_knows_order(aggregate, admitted) THEN
+        admitted := '{}';
+    END IF;
+
+    DELETE FROM outbox_wait AS w WHERE w.aggregate_id = aggregate RETURNING w.message_id INTO STRICT gate_id;
+    UPDATE outbox AS o
+    SET status = 'pending', available_at = now(), died_at = NULL, last_error = NULL, error_code = NULL
+    WHERE o.id = ANY (admitted || gate_id) AND (o.id = ANY (admitted) OR o.error_code = 'MissingPredecessor');
+
+    FOREACH moved_id IN ARRAY moved LOOP
+        new_id := outbox_reorder_move(moved_id);
+    END LOOP;
+
+    -- The new head may have been parked behind a message that now follows it.
+    UPDATE outbox AS o SET parked = false, available_at = now()
+    WHERE o.parked AND o.id = (
+        SELECT h.id FROM outbox AS h
+        WHERE (h.aggregate_id, h.id) > (aggregate, 0) AND (h.aggregate_id, h.id) <= (aggregate, 9223372036854775807)
+          AND h.status IN ('pending', 'processing', 'dead')
+        ORDER BY h.aggregate_id, h.id LIMIT 1);
+END
+$function$;
+
+--- function outbox_place_next()
+CREATE OR REPLACE FUNCTION outbox_place_next()
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+ SET lock_timeout TO '5s'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    aggregate text;
+BEGIN
+    SELECT w.aggregate_id INTO aggregate FROM outbox_wait AS w
+    WHERE NOT EXISTS (SELECT FROM outbox_absent AS a WHERE a.aggregate_id = w.aggregate_id AND a.state = 'awaited')
+    LIMIT 1;
+    IF NOT FOUND OR NOT pg_try_advisory_xact_lock(hashtext('outbox place'), 'outbox'::regclass::oid::integer) THEN
+        RETURN false;
+    END IF;
+
+    PERFORM outbox_lock_aggregates(ARRAY[aggregate]);
+    PERFORM outbox_place(aggregate, max_messages => NULL);
+    RETURN true;
+END
+$function$;
+
 --- function outbox_purge_records(interval, bigint)
 CREATE OR REPLACE FUNCTION outbox_purge_records(retention interval, batch_size bigint)
  RETURNS boolean
@@ -3538,6 +3984,7 @@ DECLARE
     cutoff CONSTANT timestamptz := now() - greatest(retention, interval '30 days');
     received bigint;
     applied bigint;
+    discarded bigint;
 BEGIN
     WITH purged AS (
         DELETE FROM outbox_received
@@ -3582,7 +4029,13 @@ BEGIN
                 FOR UPDATE SKIP LOCKED) AS own))
     )
     SELECT count(*) INTO applied FROM purged;
-    RETURN greatest(received, applied) < batch_size;
+
+    DELETE FROM outbox_absent
+    WHERE ctid = ANY (ARRAY(
+        SELECT a.ctid FROM outbox_absent AS a WHERE a.state = 'discarded' AND a.noted_at < cutoff
+        ORDER BY a.noted_at LIMIT batch_size FOR UPDATE SKIP LOCKED));
+    GET DIAGNOSTICS discarded = ROW_COUNT;
+    RETURN greatest(received, applied, discarded) < batch_size;
 END
 $function$;
 
@@ -3741,6 +4194,30 @@ BEGIN
            w.complete_until, w.written_at, coalesce(w.approved_key = own.key, false), subscribed
     FROM outbox_inbox_key() AS own (key)
     LEFT JOIN outbox_watermark AS w ON w.id = watermark_id;
+END
+$function$;
+
+--- function outbox_recall_sources(outbox_incoming[])
+CREATE OR REPLACE FUNCTION outbox_recall_sources(messages outbox_incoming[])
+ RETURNS outbox_incoming[]
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    message outbox_incoming;
+BEGIN
+    FOR place IN 1 .. cardinality(messages) LOOP
+        message := messages[place];
+        CONTINUE WHEN message.source <> 'outbox:unknown';
+
+        SELECT a.source INTO message.source FROM outbox_absent AS a
+        WHERE a.aggregate_id = message.aggregate_id AND a.outbox_id = message.outbox_id AND a.state = 'awaited'
+        LIMIT 1;
+        IF FOUND THEN
+            message.headers := message.headers || jsonb_build_object('outbox:source', message.source);
+            messages[place] := message;
+        END IF;
+    END LOOP;
+    RETURN messages;
 END
 $function$;
 
@@ -3941,6 +4418,7 @@ DECLARE
     name text;
     written text;
     moved_to text;
+    link text COLLATE "C";
 BEGIN
     is_escaped := parsed.is_escaped;
     payload := message -> 'body';
@@ -3999,6 +4477,26 @@ BEGIN
         -- Only a resend adds this attribute, so it is not part of the digest.
         moved_to := headers ->> 'outbox-moved-to';
         headers := headers - 'outbox-moved-to';
+        -- A link differs between two sends, so it is not part of the digest either. One that names another
+        -- message was copied from that, and is an ordinary header.
+        link := headers ->> 'outbox-link';
+        IF link ~ '^[!-~]+-[0-9]+ (?:queue|topic) [!-~]+(?: [1-9][0-9]* [0-9]+(?: [!-~]+)*)?$' AND length(link) <= 1024
+            AND split_part(split_part(link, ' ', 1), '-', -1) = producer_id
+            AND length(split_part(link, ' ', 4)) <= 18 AND length(split_part(link, ' ', 5)) <= 17
+            -- Padded, they compare as numbers do.
+            AND lpad(split_part(link, ' ', 4), 18) < lpad(producer_id, 18)
+        THEN
+            headers := headers - 'outbox-link';
+            source := left(split_part(link, ' ', 1), -length(producer_id) - 1);
+            IF strpos(source, '%') > 0 THEN
+                source := outbox_percent_decode(source);
+            END IF;
+            IF split_part(link, ' ', 3) <> '-' THEN
+                headers := jsonb_build_object('created-at', split_part(link, ' ', 3)) || headers;
+            END IF;
+        ELSE
+            link := NULL;
+        END IF;
         -- With --sns-safe-attributes, an outbox sends some text as Binary.
         FOREACH name IN ARRAY coalesce(binaries, '{}') LOOP
             BEGIN
@@ -4031,13 +4529,20 @@ BEGIN
     event_type := coalesce(nullif(headers ->> 'event-type', ''), 'unknown');
     aggregate_id := coalesce(nullif(message #>> '{attributes,MessageGroupId}', ''),
                              'no-group:' || producer_id);
+    -- Without its group, a message has no predecessor here.
+    IF link IS NOT NULL AND aggregate_id <> 'no-group:' || producer_id THEN
+        link := translate(left(split_part(coalesce(message ->> 'eventSourceARN', ''), ':', -1), 256), ' ', '_')
+                || ' ' || link;
+    ELSE
+        link := NULL;
+    END IF;
     IF length(aggregate_id) > 256 THEN
         aggregate_id := left(aggregate_id, 128) || '...' || md5(aggregate_id);
     END IF;
     headers := (headers - '{aggregate-type,event-type}'::text[]) || jsonb_strip_nulls(
         jsonb_build_object('outbox:body', 'text', 'outbox:source', source,
                            'outbox:id', producer_id, 'outbox:time', written,
-                           'outbox:moved-to', left(moved_to, 128)));
+                           'outbox:moved-to', left(moved_to, 128), 'outbox:link', link));
 END
 $function$;
 
@@ -4173,6 +4678,14 @@ DECLARE
     is_retried CONSTANT boolean := has_failed AND NEW.status = 'pending';
     next_number bigint;
 BEGIN
+    IF OLD.status = 'dead' AND NEW.status <> 'dead' AND EXISTS (
+        SELECT FROM outbox_wait AS w WHERE w.aggregate_id = OLD.aggregate_id AND w.message_id = OLD.id)
+    THEN
+        RAISE EXCEPTION 'message % waits for an earlier message of its aggregate: bring that back with `outbox '
+            'reconcile --repair`, or give it up with `outbox stop-waiting`', OLD.id
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+
     -- The lock on the message serializes these writes.
     UPDATE outbox_failure AS f SET is_open = is_retried
     WHERE (f.message_id, f.number) = (NEW.id, 1) AND f.is_open <> is_retried;
@@ -4546,18 +5059,13 @@ CREATE OR REPLACE FUNCTION outbox_reorder(aggregate text, operator_name text, wh
  SET search_path TO :"schema", 'pg_temp'
 AS $function$
 DECLARE
-    -- They are moved in one statement, which has ten seconds.
-    max_moved CONSTANT integer := 10000;
-    arrival outbox_incoming;
     late bigint[];
     was record;
     new_id bigint;
     new_status text;
 BEGIN
     IF NOT is_dry_run THEN
-        -- With a receiver's locks, no new message can get an id between those that are drawn here.
-        arrival.aggregate_id := aggregate;
-        PERFORM outbox_store_lock(ARRAY[arrival], false, false);
+        PERFORM outbox_lock_aggregates(ARRAY[aggregate]);
         -- A claim skips these rows, and later finds none under the id that it saw.
         PERFORM FROM outbox AS o
         WHERE (o.aggregate_id, o.id) > (aggregate, 0) AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
@@ -4578,8 +5086,10 @@ BEGIN
     -- A request can outlive its timeout. If no handler has this lock, the records that are read next are final.
     IF NOT is_dry_run AND NOT pg_try_advisory_xact_lock(outbox_apply_lock(aggregate)) THEN
         obstacle := 'open_transaction';
-    ELSIF cardinality(moved) > max_moved THEN
-        obstacle := 'too_many';
+    ELSIF EXISTS (SELECT FROM outbox_wait AS w WHERE w.aggregate_id = aggregate)
+        OR EXISTS (SELECT FROM outbox_absent AS a WHERE a.aggregate_id = aggregate AND a.state = 'awaited')
+    THEN
+        obstacle := 'waiting';
     ELSE
         SELECT o.obstacle, o.obstacle_id INTO obstacle, obstacle_id
         FROM outbox_reorder_obstacle(aggregate, late, moved) AS o;
@@ -4687,10 +5197,7 @@ DECLARE
     last_handled bigint;
     first_late record;
 BEGIN
-    -- In these two cases, a message can be late because of another source, whose ids are unrelated.
-    IF 'outbox:unknown' = ANY (outbox_receive_sources(aggregate))
-        OR EXISTS (SELECT FROM outbox AS o WHERE o.id = ANY (late) AND o.headers ? 'outbox:moved-to')
-    THEN
+    IF NOT outbox_knows_order(aggregate, late) THEN
         obstacle := 'unknown_order';
         RETURN;
     END IF;
@@ -4752,14 +5259,14 @@ BEGIN
 END
 $function$;
 
---- function outbox_reorder_plan(text)
-CREATE OR REPLACE FUNCTION outbox_reorder_plan(aggregate text)
- RETURNS TABLE(id bigint, place bigint, is_late boolean, is_admitted boolean, must_move boolean, was_tried boolean)
+--- function outbox_reorder_plan(text, bigint)
+CREATE OR REPLACE FUNCTION outbox_reorder_plan(aggregate text, after_id bigint DEFAULT 0)
+ RETURNS TABLE(id bigint, place bigint, is_late boolean, is_admitted boolean, must_move boolean, was_tried boolean, source text, outbox_id bigint)
  LANGUAGE sql
  STABLE
 AS $function$
     WITH unfinished AS MATERIALIZED (
-        SELECT o.id, sent.source, sent.outbox_id,
+        SELECT o.id, sent.source, sent.outbox_id, sent.is_replay,
                o.lease_version = 0 AND o.last_error LIKE '%LateArrival:%' AS arrived_late,
                o.status = 'dead' AND o.lease_version = 0 AND o.last_error LIKE 'LateArrival:%'
                    AND o.last_error NOT LIKE '%EscapedContent:%' AS is_only_late,
@@ -4768,22 +5275,25 @@ AS $function$
                    OR (SELECT true FROM outbox_failure AS f WHERE f.message_id = o.id LIMIT 1) AS was_tried
         FROM outbox AS o
         LEFT JOIN LATERAL (
-            SELECT r.source, r.outbox_id FROM outbox_received AS r
+            SELECT r.source, r.outbox_id,
+                   (SELECT c.original_id FROM outbox_received_cause AS c WHERE c.message_id = o.id) IS NOT NULL AS is_replay
+            FROM outbox_received AS r
             WHERE r.message_id = o.id AND r.outbox_id IS NOT NULL
               AND o.headers ->> 'outbox:id' NOT LIKE '%-conflict-%'
-              AND (SELECT c.original_id FROM outbox_received_cause AS c WHERE c.message_id = o.id) IS NULL
             LIMIT 1) AS sent ON true
-        WHERE (o.aggregate_id, o.id) > (aggregate, 0) AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
+        WHERE (o.aggregate_id, o.id) > (aggregate, after_id)
+          AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
           AND o.status IN ('pending', 'processing', 'dead')
     ), placed AS (
         SELECT u.*, row_number() OVER (ORDER BY u.goes_before, u.outbox_id, u.id) AS place
         FROM (SELECT u.*,
                      CASE WHEN u.outbox_id IS NULL THEN u.id
-                          ELSE min(u.id) OVER (PARTITION BY u.source ORDER BY u.outbox_id DESC) END AS goes_before
+                          ELSE least(u.id, min(u.id) FILTER (WHERE NOT u.is_replay)
+                                           OVER (PARTITION BY u.source ORDER BY u.outbox_id DESC)) END AS goes_before
               FROM unfinished AS u) AS u
     )
     SELECT p.id, p.place, p.goes_before < p.id OR p.arrived_late IS TRUE, p.is_only_late IS TRUE,
-           bool_or(p.id < p.previous_id) OVER (ORDER BY p.place) IS TRUE, p.was_tried IS TRUE
+           bool_or(p.id < p.previous_id) OVER (ORDER BY p.place) IS TRUE, p.was_tried IS TRUE, p.source, p.outbox_id
     FROM (SELECT p.*, lag(p.id) OVER (ORDER BY p.place) AS previous_id FROM placed AS p) AS p
 $function$;
 
@@ -4971,6 +5481,25 @@ BEGIN
     message.headers := outbox_with_cause(parsed.headers, cause);
     stored := message;
     problem := parsed.problem;
+END
+$function$;
+
+--- function outbox_replay_digest(outbox_incoming, uuid)
+CREATE OR REPLACE FUNCTION outbox_replay_digest(message outbox_incoming, key uuid)
+ RETURNS bytea
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    suffix CONSTANT text := '#' || message.producer_id;
+BEGIN
+    RETURN sha256(convert_to(jsonb_build_array(
+        key, message.aggregate_type, message.event_type, message.payload,
+        CASE WHEN right(message.aggregate_id, length(suffix)) = suffix
+             THEN left(message.aggregate_id, 1 - length(suffix)) ELSE message.aggregate_id END,
+        (SELECT jsonb_object_agg(h.name, h.value) FROM jsonb_each(message.headers) AS h (name, value)
+         WHERE lower(h.name COLLATE "C") NOT IN ('outbox-cause', 'traceparent', 'tracestate')
+           AND (message.kafka -> 'added' ? h.name) IS NOT TRUE
+           AND NOT starts_with(h.name, 'outbox:')))::text, getdatabaseencoding()));
 END
 $function$;
 
@@ -5254,6 +5783,38 @@ BEGIN
 END
 $function$;
 
+--- function outbox_set_waiting(boolean)
+CREATE OR REPLACE FUNCTION outbox_set_waiting(waits boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    UPDATE outbox_identity AS i SET waits_for_predecessors = waits WHERE i.waits_for_predecessors <> waits;
+    IF waits THEN
+        RETURN;
+    END IF;
+
+    -- A receiver that has read the former setting finishes first.
+    IF FOUND THEN
+        PERFORM outbox_receive_lock(has_sourceless => true, has_foreign => false);
+    END IF;
+    DELETE FROM outbox_absent AS a WHERE a.state = 'awaited';
+END
+$function$;
+
+--- function outbox_start_reading(text)
+CREATE OR REPLACE FUNCTION outbox_start_reading(queue_name text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    INSERT INTO outbox_reading (queue, stream) VALUES (left(queue_name, 256), '') ON CONFLICT DO NOTHING;
+END
+$function$;
+
 --- function outbox_statement_sees_record(bigint)
 CREATE OR REPLACE FUNCTION outbox_statement_sees_record(wanted bigint)
  RETURNS boolean
@@ -5262,6 +5823,37 @@ CREATE OR REPLACE FUNCTION outbox_statement_sees_record(wanted bigint)
 AS $function$
 BEGIN
     RETURN EXISTS (SELECT FROM outbox_applied AS a WHERE a.message_id = wanted);
+END
+$function$;
+
+--- function outbox_stop_waiting(text, text, text)
+CREATE OR REPLACE FUNCTION outbox_stop_waiting(aggregate text, operator_name text, why text)
+ RETURNS TABLE(source text, outbox_id bigint)
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+ SET lock_timeout TO '5s'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    PERFORM outbox_lock_aggregates(ARRAY[aggregate]);
+
+    RETURN QUERY
+    WITH abandoned AS (
+        UPDATE outbox_absent AS a SET state = 'abandoned', noted_at = now()
+        WHERE a.aggregate_id = aggregate AND a.state = 'awaited'
+        RETURNING a.source, a.outbox_id, a.event_type
+    ), audited AS (
+        INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
+        SELECT operator_name, 'abandon', 'aggregate', aggregate, aggregate, why,
+               jsonb_build_object('awaited', jsonb_agg(a ORDER BY a.source, a.outbox_id)), '{}'
+        FROM abandoned AS a HAVING count(*) > 0
+    )
+    SELECT a.source::text, a.outbox_id FROM abandoned AS a ORDER BY a.source, a.outbox_id;
+
+    PERFORM outbox_place(aggregate);
 END
 $function$;
 
@@ -5283,6 +5875,9 @@ DECLARE
     subscribed text[];
     unversioned text;
     discarded text[];
+    discard outbox_incoming;
+    -- Those that came through a queue. A successor can name them.
+    discards outbox_incoming[] := '{}';
     body record;
     message outbox_incoming;
     messages outbox_incoming[] := '{}';
@@ -5319,6 +5914,13 @@ BEGIN
             -- A message without a type may have lost it on its way. Nothing could resend an external one.
             IF NOT are_external AND unversioned <> ALL (subscribed || 'unknown'::text) THEN
                 discarded := array_append(discarded, unversioned);
+                IF deduplication_ids IS NOT NULL AND from_kafka[place] IS NULL AND outbox_ids[place] IS NOT NULL THEN
+                    discard.source := sources[place];
+                    discard.outbox_id := outbox_ids[place];
+                    discard.aggregate_id := aggregate_ids[place];
+                    discard.link := message_headers[place] ->> 'outbox:link';
+                    discards := array_append(discards, discard);
+                END IF;
                 CONTINUE;
             END IF;
         END IF;
@@ -5329,7 +5931,8 @@ BEGIN
         message.aggregate_id := aggregate_ids[place];
         message.event_type := event_types[place];
         message.payload := to_jsonb(bodies[place]);
-        message.headers := message_headers[place] || jsonb_build_object(
+        message.link := message_headers[place] ->> 'outbox:link';
+        message.headers := message_headers[place] - 'outbox:link' || jsonb_build_object(
             'outbox:body', 'text', 'outbox:source', message.source, 'outbox:id', message.producer_id);
         message.written_at := message.headers ->> 'outbox:time';
         message.deduplication_id := deduplication_ids[place];
@@ -5355,21 +5958,39 @@ BEGIN
         PERFORM outbox_store_discards(discarded);
     END IF;
 
-    gated := 0;
-    IF cardinality(messages) > 0 THEN
-        -- All locks come first, so that the next statement sees what their holders have committed.
-        PERFORM outbox_store_lock(messages, has_sourceless, has_foreign AND NOT are_external);
-        IF are_external THEN
-            PERFORM outbox_store_lock_ids(messages);
-        END IF;
-        -- For a single message, a verdict costs less than this shortcut.
-        IF cardinality(messages) > 1 AND NOT (has_sourceless OR has_foreign) THEN
-            ordinary := outbox_classify_ordinary(messages);
-        END IF;
-        admitted := outbox_store_admit(messages, ordinary, are_external);
+    IF cardinality(messages) + cardinality(discards) = 0 THEN
+        SELECT 0, 0, 0 INTO stored, duplicates, gated;
+        RETURN;
     END IF;
+
+    -- All locks come first, so that the next statement sees what their holders have committed.
+    PERFORM outbox_store_lock(messages || discards, has_sourceless, has_foreign AND NOT are_external);
+    IF are_external THEN
+        PERFORM outbox_store_lock_ids(messages);
+    END IF;
+    IF has_sourceless THEN
+        messages := outbox_recall_sources(messages);
+        discards := outbox_recall_sources(discards);
+    END IF;
+
+    IF cardinality(discards) > 0 THEN
+        INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state)
+        SELECT d.aggregate_id, d.source, d.outbox_id, 'discarded' FROM unnest(discards) AS d
+        ON CONFLICT DO NOTHING;
+    END IF;
+
+    -- For a single message, a verdict costs less than this shortcut.
+    IF cardinality(messages) > 1 AND NOT (has_sourceless OR has_foreign) THEN
+        ordinary := outbox_classify_ordinary(messages);
+    END IF;
+    admitted := outbox_store_admit(messages, ordinary, are_external);
+
+    gated := 0;
     IF cardinality(admitted) > 0 THEN
         gated := outbox_store_insert(admitted);
+    END IF;
+    IF are_external IS NOT TRUE THEN
+        gated := outbox_store_waits(messages || discards, admitted, gated);
     END IF;
     stored := cardinality(admitted) - gated;
     duplicates := cardinality(messages) - cardinality(admitted);
@@ -5708,6 +6329,41 @@ BEGIN
     ON CONFLICT (message_id, number) DO UPDATE
     SET deliveries = p.deliveries + 1, last_at = now(), body_hash = excluded.body_hash, body = excluded.body;
 END
+$function$;
+
+--- function outbox_store_waits(outbox_incoming[], outbox_incoming[], integer)
+CREATE OR REPLACE FUNCTION outbox_store_waits(arrived outbox_incoming[], admitted outbox_incoming[], gates integer)
+ RETURNS integer
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    IF NOT outbox_follow_links(arrived) AND gates = 0 THEN
+        RETURN 0;
+    END IF;
+
+    PERFORM outbox_begin_wait(m.aggregate_id, m.source, min(m.outbox_id))
+    FROM unnest(admitted) AS m WHERE m.error_code LIKE '%LateArrival%'
+    GROUP BY m.aggregate_id, m.source;
+    PERFORM outbox_place(w.aggregate_id) FROM outbox_wait AS w
+    WHERE w.aggregate_id = ANY (ARRAY(SELECT (unnest(arrived)).aggregate_id));
+
+    -- A late message needs no operator if it has taken its place, or is still going to.
+    RETURN gates - (
+        SELECT count(*) FROM unnest(admitted) AS m
+        WHERE m.error_code = 'LateArrival'
+          AND (EXISTS (SELECT FROM outbox_wait AS w WHERE w.aggregate_id = m.aggregate_id)
+               OR (SELECT o.status FROM outbox AS o WHERE o.id = coalesce(
+                       (SELECT r.message_id FROM outbox_reordered AS r WHERE r.former_id = m.id), m.id)) = 'pending'));
+END
+$function$;
+
+--- function outbox_stream(text, text, text)
+CREATE OR REPLACE FUNCTION outbox_stream(source text, aggregate_type text, event_type text)
+ RETURNS text
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+    SELECT left(source || ' ' || aggregate_type || ' ' || event_type, 400)
 $function$;
 
 --- function outbox_suspend_consumer(integer, text, timestamp with time zone, timestamp with time zone, text)
@@ -6344,6 +7000,9 @@ REVOKE EXECUTE ON FUNCTION outbox_await_restore(integer, text, timestamp with ti
 --- revoke EXECUTE on outbox_backfilled_from(integer, timestamp with time zone, timestamp with time zone)
 REVOKE EXECUTE ON FUNCTION outbox_backfilled_from(integer, timestamp with time zone, timestamp with time zone) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_begin_wait(text, text, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_begin_wait(text, text, bigint) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_check_reader()
 REVOKE EXECUTE ON FUNCTION outbox_check_reader() FROM PUBLIC;
 
@@ -6422,8 +7081,14 @@ GRANT EXECUTE ON FUNCTION outbox_enqueue_text(text, text, text, text, text, time
 --- revoke EXECUTE on outbox_erase(bigint[], text, text)
 REVOKE EXECUTE ON FUNCTION outbox_erase(bigint[], text, text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_exclude(text, text[], bigint[])
+REVOKE EXECUTE ON FUNCTION outbox_exclude(text, text[], bigint[]) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_fall_behind(text)
 REVOKE EXECUTE ON FUNCTION outbox_fall_behind(text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_follow_links(outbox_incoming[])
+REVOKE EXECUTE ON FUNCTION outbox_follow_links(outbox_incoming[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_forget_routes(integer, text[], text, text)
 REVOKE EXECUTE ON FUNCTION outbox_forget_routes(integer, text[], text, text) FROM PUBLIC;
@@ -6436,6 +7101,9 @@ REVOKE EXECUTE ON FUNCTION outbox_guard_in_time(text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_guard_insert()
 REVOKE EXECUTE ON FUNCTION outbox_guard_insert() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_had_link_digested(outbox_incoming, outbox_received)
+REVOKE EXECUTE ON FUNCTION outbox_had_link_digested(outbox_incoming, outbox_received) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_has_arrival(timestamp with time zone)
 REVOKE EXECUTE ON FUNCTION outbox_has_arrival(timestamp with time zone) FROM PUBLIC;
@@ -6461,14 +7129,26 @@ REVOKE EXECUTE ON FUNCTION outbox_is_behind_move(outbox_incoming) FROM PUBLIC;
 --- grant EXECUTE on outbox_is_other_server(regclass, regclass)
 GRANT EXECUTE ON FUNCTION outbox_is_other_server(regclass, regclass) TO PUBLIC;
 
+--- revoke EXECUTE on outbox_is_untried(bigint)
+REVOKE EXECUTE ON FUNCTION outbox_is_untried(bigint) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_keep_identity()
 REVOKE EXECUTE ON FUNCTION outbox_keep_identity() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_keep_schedule()
 REVOKE EXECUTE ON FUNCTION outbox_keep_schedule() FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_knows_order(text, bigint[])
+REVOKE EXECUTE ON FUNCTION outbox_knows_order(text, bigint[]) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_lacking(text, text[], text[], bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_lacking(text, text[], text[], bigint[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_lacks_predecessor(outbox_incoming)
+REVOKE EXECUTE ON FUNCTION outbox_lacks_predecessor(outbox_incoming) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_last_tried(text, text, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_last_tried(text, text, bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_lease_schedule(text, text, bigint, interval)
 REVOKE EXECUTE ON FUNCTION outbox_lease_schedule(text, text, bigint, interval) FROM PUBLIC;
@@ -6481,6 +7161,9 @@ REVOKE EXECUTE ON FUNCTION outbox_list_debts(integer, integer) FROM PUBLIC;
 
 --- grant EXECUTE on outbox_location()
 GRANT EXECUTE ON FUNCTION outbox_location() TO PUBLIC;
+
+--- revoke EXECUTE on outbox_lock_aggregates(text[])
+REVOKE EXECUTE ON FUNCTION outbox_lock_aggregates(text[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_lock_consumer(integer, text, timestamp with time zone, timestamp with time zone)
 REVOKE EXECUTE ON FUNCTION outbox_lock_consumer(integer, text, timestamp with time zone, timestamp with time zone) FROM PUBLIC;
@@ -6524,6 +7207,12 @@ REVOKE EXECUTE ON FUNCTION outbox_percent_decode(text) FROM PUBLIC;
 --- revoke EXECUTE on outbox_percent_encode(text, text)
 REVOKE EXECUTE ON FUNCTION outbox_percent_encode(text, text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_place(text, integer)
+REVOKE EXECUTE ON FUNCTION outbox_place(text, integer) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_place_next()
+REVOKE EXECUTE ON FUNCTION outbox_place_next() FROM PUBLIC;
+
 --- grant SELECT on outbox_purge_bound
 GRANT SELECT ON outbox_purge_bound TO PUBLIC;
 
@@ -6556,6 +7245,9 @@ GRANT EXECUTE ON FUNCTION outbox_read_unskip_obstacle(bigint) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_read_watermark(text)
 REVOKE EXECUTE ON FUNCTION outbox_read_watermark(text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_recall_sources(outbox_incoming[])
+REVOKE EXECUTE ON FUNCTION outbox_recall_sources(outbox_incoming[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_receive(text)
 REVOKE EXECUTE ON FUNCTION outbox_receive(text) FROM PUBLIC;
@@ -6644,8 +7336,8 @@ REVOKE EXECUTE ON FUNCTION outbox_reorder_move(bigint) FROM PUBLIC;
 --- revoke EXECUTE on outbox_reorder_obstacle(text, bigint[], bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_reorder_obstacle(text, bigint[], bigint[]) FROM PUBLIC;
 
---- revoke EXECUTE on outbox_reorder_plan(text)
-REVOKE EXECUTE ON FUNCTION outbox_reorder_plan(text) FROM PUBLIC;
+--- revoke EXECUTE on outbox_reorder_plan(text, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_reorder_plan(text, bigint) FROM PUBLIC;
 
 --- grant SELECT on outbox_reordered
 GRANT SELECT ON outbox_reordered TO PUBLIC;
@@ -6655,6 +7347,9 @@ REVOKE EXECUTE ON FUNCTION outbox_repair(bigint, bigint, jsonb, text, text, bool
 
 --- revoke EXECUTE on outbox_repaired(anyelement, jsonb)
 REVOKE EXECUTE ON FUNCTION outbox_repaired(anyelement, jsonb) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_replay_digest(outbox_incoming, uuid)
+REVOKE EXECUTE ON FUNCTION outbox_replay_digest(outbox_incoming, uuid) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_require_apply()
 REVOKE EXECUTE ON FUNCTION outbox_require_apply() FROM PUBLIC;
@@ -6695,11 +7390,20 @@ REVOKE EXECUTE ON FUNCTION outbox_server_key() FROM PUBLIC;
 --- grant EXECUTE on outbox_set_local(text, text)
 GRANT EXECUTE ON FUNCTION outbox_set_local(text, text) TO PUBLIC;
 
+--- revoke EXECUTE on outbox_set_waiting(boolean)
+REVOKE EXECUTE ON FUNCTION outbox_set_waiting(boolean) FROM PUBLIC;
+
 --- grant SELECT on outbox_sleep
 GRANT SELECT ON outbox_sleep TO PUBLIC;
 
+--- revoke EXECUTE on outbox_start_reading(text)
+REVOKE EXECUTE ON FUNCTION outbox_start_reading(text) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_statement_sees_record(bigint)
 REVOKE EXECUTE ON FUNCTION outbox_statement_sees_record(bigint) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_stop_waiting(text, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_stop_waiting(text, text, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_store(text[], text[], bigint[], text[], text[], text[], text[], jsonb[], bytea[], text[], boolean[], text[], jsonb[], boolean)
 REVOKE EXECUTE ON FUNCTION outbox_store(text[], text[], bigint[], text[], text[], text[], text[], jsonb[], bytea[], text[], boolean[], text[], jsonb[], boolean) FROM PUBLIC;
@@ -6733,6 +7437,12 @@ REVOKE EXECUTE ON FUNCTION outbox_store_records(outbox_incoming[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_store_repeat(bigint, text)
 REVOKE EXECUTE ON FUNCTION outbox_store_repeat(bigint, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_store_waits(outbox_incoming[], outbox_incoming[], integer)
+REVOKE EXECUTE ON FUNCTION outbox_store_waits(outbox_incoming[], outbox_incoming[], integer) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_stream(text, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_stream(text, text, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_suspend_consumer(integer, text, timestamp with time zone, timestamp with time zone, text)
 REVOKE EXECUTE ON FUNCTION outbox_suspend_consumer(integer, text, timestamp with time zone, timestamp with time zone, text) FROM PUBLIC;

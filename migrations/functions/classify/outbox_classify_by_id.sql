@@ -9,6 +9,7 @@ DECLARE
     ids text[] := own_ids;
     known outbox_received;
     is_same_id boolean;
+    is_same_digest boolean;
     is_same_group boolean;
     may_be_same_id boolean;
     is_same_time boolean;
@@ -24,16 +25,21 @@ BEGIN
         is_same_group := known.aggregate_id = message.aggregate_id;
         may_be_same_id := known.producer_id = ANY (own_ids)
             AND (known.source = message.source OR no_source IN (known.source, message.source));
-        IF is_same_id AND is_same_group AND coalesce(known.digest = message.digest, true) THEN
+        is_same_digest := known.digest = message.digest;
+        IF NOT is_same_digest AND may_be_same_id AND message.outbox_id IS NOT NULL THEN
+            is_same_digest := outbox_had_link_digested(message, known);
+        END IF;
+
+        IF is_same_id AND is_same_group AND coalesce(is_same_digest, true) THEN
             RETURN ('drop', NULL, NULL)::outbox_verdict;
         -- Without the time of writing, equal contents could come from two outboxes.
-        ELSIF may_be_same_id AND known.digest = message.digest AND message.headers ? 'outbox:time'
+        ELSIF may_be_same_id AND is_same_digest AND message.headers ? 'outbox:time'
             AND (is_same_group OR message.aggregate_id = 'no-group:' || message.outbox_id)
         THEN
             RETURN ('drop', NULL, NULL)::outbox_verdict;
         ELSIF is_same_id AND message.source <> no_source THEN
             conflicting := known.message_id;
-        ELSIF known.digest = message.digest THEN
+        ELSIF is_same_digest THEN
             alike := known.message_id;
         ELSIF may_be_same_id AND is_same_group THEN
             conflicting := known.message_id;

@@ -6,9 +6,10 @@ LANGUAGE plpgsql AS $$
 DECLARE
     no_source CONSTANT text := 'outbox:unknown';
     header CONSTANT text COLLATE "C" := message.headers ->> 'outbox-cause';
-    suffix CONSTANT text := '#' || message.producer_id;
     own outbox_received_cause;
     original_sender text;
+    original_digest bytea;
+    as_linked outbox_incoming;
 BEGIN
     IF message.outbox_id IS NULL OR length(header) > 8000
         OR split_part(header, ';', 5) <> message.producer_id
@@ -19,16 +20,7 @@ BEGIN
     own.key := split_part(header, ';', 2);
     own.place := split_part(header, ';', 3);
     own.handling := split_part(header, ';', 4);
-    -- The digest omits what differs in every replay: the id, also in an unordered message's aggregate
-    -- id, the time, the trace context, and the headers that a tracer or a replicator has added.
-    own.digest := sha256(convert_to(jsonb_build_array(
-        own.key, message.aggregate_type, message.event_type, message.payload,
-        CASE WHEN right(message.aggregate_id, length(suffix)) = suffix
-             THEN left(message.aggregate_id, 1 - length(suffix)) ELSE message.aggregate_id END,
-        (SELECT jsonb_object_agg(h.key, h.value) FROM jsonb_each(message.headers) AS h
-         WHERE lower(h.key COLLATE "C") NOT IN ('outbox-cause', 'traceparent', 'tracestate')
-           AND (message.kafka -> 'added' ? h.key) IS NOT TRUE
-           AND NOT starts_with(h.key, 'outbox:')))::text, getdatabaseencoding()));
+    own.digest := outbox_replay_digest(message, own.key);
 
     -- The two can be of different aggregates, and so be stored concurrently. The unique index makes
     -- the second wait, and it then decides again.
@@ -44,18 +36,27 @@ BEGIN
                             AND r.is_dropped OFFSET 0)
         ORDER BY c.place <> own.place, c.place LIMIT 1;
         own.is_dropped := FOUND;
-        IF own.is_dropped THEN
-            -- If earlier versions differ, it may equal the one that an operator has rejected.
-            own.is_dropped := NOT EXISTS (
-                SELECT FROM outbox_received_cause AS r
-                WHERE r.original_id = own.original_id AND NOT r.is_dropped AND r.handling <> own.handling);
-        ELSE
-            SELECT c.message_id, c.sender INTO own.original_id, original_sender
+        IF NOT own.is_dropped THEN
+            SELECT c.message_id, c.sender, c.digest INTO own.original_id, original_sender, original_digest
             FROM outbox_received_cause AS c
             WHERE c.key = own.key AND c.place = own.place AND c.original_id IS NULL
               AND c.handling <> own.handling
               AND (c.sender = message.source OR no_source IN (c.sender, message.source))
             ORDER BY c.sender <> message.source LIMIT 1;
+
+            -- Up to schema 52, an inbox took the original's link for a header, and digested it.
+            IF original_sender = message.source AND message.source <> no_source THEN
+                as_linked := message;
+                SELECT message.headers || jsonb_build_object('outbox-link', o.headers -> 'outbox-link')
+                INTO as_linked.headers FROM outbox AS o WHERE o.id = own.original_id AND o.headers ? 'outbox-link';
+                own.is_dropped := FOUND AND (original_digest = outbox_replay_digest(as_linked, own.key)) IS TRUE;
+            END IF;
+        END IF;
+        IF own.is_dropped THEN
+            -- If earlier versions differ, it may equal the one that an operator has rejected.
+            own.is_dropped := NOT EXISTS (
+                SELECT FROM outbox_received_cause AS r
+                WHERE r.original_id = own.original_id AND NOT r.is_dropped AND r.handling <> own.handling);
         END IF;
         INSERT INTO outbox_received_cause (message_id, original_id, handling, key, place, is_dropped,
                                            sender, source, producer_id, digest)

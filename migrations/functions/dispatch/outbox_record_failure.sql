@@ -1,4 +1,5 @@
--- This trigger function writes the history of failed attempts.
+-- This trigger function writes the history of failed attempts. It sees every gate that is resolved, by any
+-- version of the program, so it also keeps the gate of a wait closed (P10).
 --
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_record_failure() RETURNS trigger
@@ -9,6 +10,14 @@ DECLARE
     is_retried CONSTANT boolean := has_failed AND NEW.status = 'pending';
     next_number bigint;
 BEGIN
+    IF OLD.status = 'dead' AND NEW.status <> 'dead' AND EXISTS (
+        SELECT FROM outbox_wait AS w WHERE w.aggregate_id = OLD.aggregate_id AND w.message_id = OLD.id)
+    THEN
+        RAISE EXCEPTION 'message % waits for an earlier message of its aggregate: bring that back with `outbox '
+            'reconcile --repair`, or give it up with `outbox stop-waiting`', OLD.id
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+
     -- The lock on the message serializes these writes.
     UPDATE outbox_failure AS f SET is_open = is_retried
     WHERE (f.message_id, f.number) = (NEW.id, 1) AND f.is_open <> is_retried;

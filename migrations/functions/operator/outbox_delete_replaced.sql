@@ -11,7 +11,12 @@ BEGIN
         DELETE FROM outbox_repeat WHERE true;
         DELETE FROM outbox_unhandled WHERE true;
         DELETE FROM outbox_reordered WHERE true;
+        DELETE FROM outbox_wait WHERE true;
+        DELETE FROM outbox_absent WHERE state = 'awaited';
         RETURN NULL;
+    END IF;
+    IF EXISTS (SELECT FROM outbox_wait) THEN
+        DELETE FROM outbox_wait AS w USING deleted AS d WHERE (w.aggregate_id, w.message_id) = (d.aggregate_id, d.id);
     END IF;
     IF EXISTS (SELECT FROM outbox_replaced) THEN
         DELETE FROM outbox_replaced AS r WHERE r.message_id IN (SELECT d.id FROM deleted AS d);

@@ -9,7 +9,7 @@ DECLARE
     audited_key text;
 BEGIN
     FOREACH given_id IN ARRAY ids LOOP
-        -- `outbox reorder` gives a message a new id, and its older audit entries keep the former ones.
+        -- A move behind a late message gives a message a new id, and its older audit entries keep the former ones.
         next_id := coalesce((SELECT r.message_id FROM outbox_reordered AS r WHERE r.former_id = given_id), given_id);
         audited_names := next_id::text
             || ARRAY(SELECT r.former_id::text FROM outbox_reordered AS r WHERE r.message_id = next_id);

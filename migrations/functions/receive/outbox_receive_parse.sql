@@ -1,4 +1,5 @@
--- The source of another producer's Kafka record is its topic.
+-- The source of another producer's Kafka record is its topic. A message's link is returned in the header
+-- outbox:link, behind the name of its queue.
 --
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_receive_parse(
@@ -14,6 +15,7 @@ DECLARE
     name text;
     written text;
     moved_to text;
+    link text COLLATE "C";
 BEGIN
     is_escaped := parsed.is_escaped;
     payload := message -> 'body';
@@ -72,6 +74,26 @@ BEGIN
         -- Only a resend adds this attribute, so it is not part of the digest.
         moved_to := headers ->> 'outbox-moved-to';
         headers := headers - 'outbox-moved-to';
+        -- A link differs between two sends, so it is not part of the digest either. One that names another
+        -- message was copied from that, and is an ordinary header.
+        link := headers ->> 'outbox-link';
+        IF link ~ '^[!-~]+-[0-9]+ (?:queue|topic) [!-~]+(?: [1-9][0-9]* [0-9]+(?: [!-~]+)*)?$' AND length(link) <= 1024
+            AND split_part(split_part(link, ' ', 1), '-', -1) = producer_id
+            AND length(split_part(link, ' ', 4)) <= 18 AND length(split_part(link, ' ', 5)) <= 17
+            -- Padded, they compare as numbers do.
+            AND lpad(split_part(link, ' ', 4), 18) < lpad(producer_id, 18)
+        THEN
+            headers := headers - 'outbox-link';
+            source := left(split_part(link, ' ', 1), -length(producer_id) - 1);
+            IF strpos(source, '%') > 0 THEN
+                source := outbox_percent_decode(source);
+            END IF;
+            IF split_part(link, ' ', 3) <> '-' THEN
+                headers := jsonb_build_object('created-at', split_part(link, ' ', 3)) || headers;
+            END IF;
+        ELSE
+            link := NULL;
+        END IF;
         -- With --sns-safe-attributes, an outbox sends some text as Binary.
         FOREACH name IN ARRAY coalesce(binaries, '{}') LOOP
             BEGIN
@@ -104,13 +126,20 @@ BEGIN
     event_type := coalesce(nullif(headers ->> 'event-type', ''), 'unknown');
     aggregate_id := coalesce(nullif(message #>> '{attributes,MessageGroupId}', ''),
                              'no-group:' || producer_id);
+    -- Without its group, a message has no predecessor here.
+    IF link IS NOT NULL AND aggregate_id <> 'no-group:' || producer_id THEN
+        link := translate(left(split_part(coalesce(message ->> 'eventSourceARN', ''), ':', -1), 256), ' ', '_')
+                || ' ' || link;
+    ELSE
+        link := NULL;
+    END IF;
     IF length(aggregate_id) > 256 THEN
         aggregate_id := left(aggregate_id, 128) || '...' || md5(aggregate_id);
     END IF;
     headers := (headers - '{aggregate-type,event-type}'::text[]) || jsonb_strip_nulls(
         jsonb_build_object('outbox:body', 'text', 'outbox:source', source,
                            'outbox:id', producer_id, 'outbox:time', written,
-                           'outbox:moved-to', left(moved_to, 128)));
+                           'outbox:moved-to', left(moved_to, 128), 'outbox:link', link));
 END
 $$;
 

@@ -1,4 +1,5 @@
--- This function puts an aggregate's late messages before their successors, and admits them (P10).
+-- This function puts an aggregate's late messages before their successors, and admits them (P10). It is for an
+-- operator, who may also move successors that were tried. Without those, outbox_place does it by itself.
 --
 -- Only ids decide the order, so the successors get new ones. They never get lower ones, which keeps every
 -- `done_below` true. A free id before the successors would spare the move, but there may be none, and one
@@ -13,18 +14,13 @@ CREATE OR REPLACE FUNCTION outbox_reorder(
     OUT admitted bigint[], OUT moved bigint[], OUT tried bigint[], OUT new_ids bigint[])
 LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off SET lock_timeout = '5s' AS $$
 DECLARE
-    -- They are moved in one statement, which has ten seconds.
-    max_moved CONSTANT integer := 10000;
-    arrival outbox_incoming;
     late bigint[];
     was record;
     new_id bigint;
     new_status text;
 BEGIN
     IF NOT is_dry_run THEN
-        -- With a receiver's locks, no new message can get an id between those that are drawn here.
-        arrival.aggregate_id := aggregate;
-        PERFORM outbox_store_lock(ARRAY[arrival], false, false);
+        PERFORM outbox_lock_aggregates(ARRAY[aggregate]);
         -- A claim skips these rows, and later finds none under the id that it saw.
         PERFORM FROM outbox AS o
         WHERE (o.aggregate_id, o.id) > (aggregate, 0) AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
@@ -45,8 +41,10 @@ BEGIN
     -- A request can outlive its timeout. If no handler has this lock, the records that are read next are final.
     IF NOT is_dry_run AND NOT pg_try_advisory_xact_lock(outbox_apply_lock(aggregate)) THEN
         obstacle := 'open_transaction';
-    ELSIF cardinality(moved) > max_moved THEN
-        obstacle := 'too_many';
+    ELSIF EXISTS (SELECT FROM outbox_wait AS w WHERE w.aggregate_id = aggregate)
+        OR EXISTS (SELECT FROM outbox_absent AS a WHERE a.aggregate_id = aggregate AND a.state = 'awaited')
+    THEN
+        obstacle := 'waiting';
     ELSE
         SELECT o.obstacle, o.obstacle_id INTO obstacle, obstacle_id
         FROM outbox_reorder_obstacle(aggregate, late, moved) AS o;
@@ -102,4 +100,4 @@ END
 $$;
 
 COMMENT ON FUNCTION outbox_reorder IS
-    'For `outbox reorder`: puts an aggregate''s late messages before their successors, and admits them';
+    'For `outbox retry`: puts an aggregate''s late messages before their successors, and admits them';

@@ -2,7 +2,7 @@
 -- duplicates, its cause still recognizes replays (P11), and `outbox reconcile` of any version finds it. A new
 -- table with a message's id needs a line here. Only the audit log keeps the former id.
 --
--- The caller has locked the row and the aggregate's guard.
+-- The caller has locked the row and the aggregate's guard, and the aggregate has no row in outbox_wait.
 --
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_reorder_move(old_id bigint) RETURNS bigint LANGUAGE plpgsql AS $$

@@ -8,10 +8,7 @@ DECLARE
     last_handled bigint;
     first_late record;
 BEGIN
-    -- In these two cases, a message can be late because of another source, whose ids are unrelated.
-    IF 'outbox:unknown' = ANY (outbox_receive_sources(aggregate))
-        OR EXISTS (SELECT FROM outbox AS o WHERE o.id = ANY (late) AND o.headers ? 'outbox:moved-to')
-    THEN
+    IF NOT outbox_knows_order(aggregate, late) THEN
         obstacle := 'unknown_order';
         RETURN;
     END IF;
@@ -74,4 +71,4 @@ END
 $$;
 
 COMMENT ON FUNCTION outbox_reorder_obstacle IS
-    'Internal: why `outbox reorder` refuses an aggregate, or NULL, and the message that is the reason';
+    'Internal: why an aggregate''s order cannot be restored, or NULL, and the message that is the reason';

@@ -5,6 +5,7 @@ DECLARE
     cutoff CONSTANT timestamptz := now() - greatest(retention, interval '30 days');
     received bigint;
     applied bigint;
+    discarded bigint;
 BEGIN
     WITH purged AS (
         DELETE FROM outbox_received
@@ -49,7 +50,13 @@ BEGIN
                 FOR UPDATE SKIP LOCKED) AS own))
     )
     SELECT count(*) INTO applied FROM purged;
-    RETURN greatest(received, applied) < batch_size;
+
+    DELETE FROM outbox_absent
+    WHERE ctid = ANY (ARRAY(
+        SELECT a.ctid FROM outbox_absent AS a WHERE a.state = 'discarded' AND a.noted_at < cutoff
+        ORDER BY a.noted_at LIMIT batch_size FOR UPDATE SKIP LOCKED));
+    GET DIAGNOSTICS discarded = ROW_COUNT;
+    RETURN greatest(received, applied, discarded) < batch_size;
 END
 $$;
 

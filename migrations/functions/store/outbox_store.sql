@@ -21,6 +21,9 @@ DECLARE
     subscribed text[];
     unversioned text;
     discarded text[];
+    discard outbox_incoming;
+    -- Those that came through a queue. A successor can name them.
+    discards outbox_incoming[] := '{}';
     body record;
     message outbox_incoming;
     messages outbox_incoming[] := '{}';
@@ -57,6 +60,13 @@ BEGIN
             -- A message without a type may have lost it on its way. Nothing could resend an external one.
             IF NOT are_external AND unversioned <> ALL (subscribed || 'unknown'::text) THEN
                 discarded := array_append(discarded, unversioned);
+                IF deduplication_ids IS NOT NULL AND from_kafka[place] IS NULL AND outbox_ids[place] IS NOT NULL THEN
+                    discard.source := sources[place];
+                    discard.outbox_id := outbox_ids[place];
+                    discard.aggregate_id := aggregate_ids[place];
+                    discard.link := message_headers[place] ->> 'outbox:link';
+                    discards := array_append(discards, discard);
+                END IF;
                 CONTINUE;
             END IF;
         END IF;
@@ -67,7 +77,8 @@ BEGIN
         message.aggregate_id := aggregate_ids[place];
         message.event_type := event_types[place];
         message.payload := to_jsonb(bodies[place]);
-        message.headers := message_headers[place] || jsonb_build_object(
+        message.link := message_headers[place] ->> 'outbox:link';
+        message.headers := message_headers[place] - 'outbox:link' || jsonb_build_object(
             'outbox:body', 'text', 'outbox:source', message.source, 'outbox:id', message.producer_id);
         message.written_at := message.headers ->> 'outbox:time';
         message.deduplication_id := deduplication_ids[place];
@@ -93,21 +104,39 @@ BEGIN
         PERFORM outbox_store_discards(discarded);
     END IF;
 
-    gated := 0;
-    IF cardinality(messages) > 0 THEN
-        -- All locks come first, so that the next statement sees what their holders have committed.
-        PERFORM outbox_store_lock(messages, has_sourceless, has_foreign AND NOT are_external);
-        IF are_external THEN
-            PERFORM outbox_store_lock_ids(messages);
-        END IF;
-        -- For a single message, a verdict costs less than this shortcut.
-        IF cardinality(messages) > 1 AND NOT (has_sourceless OR has_foreign) THEN
-            ordinary := outbox_classify_ordinary(messages);
-        END IF;
-        admitted := outbox_store_admit(messages, ordinary, are_external);
+    IF cardinality(messages) + cardinality(discards) = 0 THEN
+        SELECT 0, 0, 0 INTO stored, duplicates, gated;
+        RETURN;
     END IF;
+
+    -- All locks come first, so that the next statement sees what their holders have committed.
+    PERFORM outbox_store_lock(messages || discards, has_sourceless, has_foreign AND NOT are_external);
+    IF are_external THEN
+        PERFORM outbox_store_lock_ids(messages);
+    END IF;
+    IF has_sourceless THEN
+        messages := outbox_recall_sources(messages);
+        discards := outbox_recall_sources(discards);
+    END IF;
+
+    IF cardinality(discards) > 0 THEN
+        INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state)
+        SELECT d.aggregate_id, d.source, d.outbox_id, 'discarded' FROM unnest(discards) AS d
+        ON CONFLICT DO NOTHING;
+    END IF;
+
+    -- For a single message, a verdict costs less than this shortcut.
+    IF cardinality(messages) > 1 AND NOT (has_sourceless OR has_foreign) THEN
+        ordinary := outbox_classify_ordinary(messages);
+    END IF;
+    admitted := outbox_store_admit(messages, ordinary, are_external);
+
+    gated := 0;
     IF cardinality(admitted) > 0 THEN
         gated := outbox_store_insert(admitted);
+    END IF;
+    IF are_external IS NOT TRUE THEN
+        gated := outbox_store_waits(messages || discards, admitted, gated);
     END IF;
     stored := cardinality(admitted) - gated;
     duplicates := cardinality(messages) - cardinality(admitted);

@@ -1,0 +1,66 @@
+-- The test is for the predecessor's own record, and not for the highest id so far, since a redrive fills holes
+-- in any order. Each further rule spares the aggregate a wait for a message that will never come.
+-- outbox_follow_links lists the fields of the link.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_lacks_predecessor(message outbox_incoming) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    sources CONSTANT text[] := ARRAY[message.source, 'outbox:unknown'];
+    link CONSTANT text[] := string_to_array(message.link, ' ');
+    previous_id CONSTANT bigint := link[5];
+    previous_tried_at CONSTANT timestamptz := to_timestamp(link[6]::bigint / 1000000.0);
+    previous_type CONSTANT text := outbox_percent_decode(link[8]);
+    unversioned CONSTANT text := regexp_replace(previous_type COLLATE "C", '([.]v[0-9]+)+$', '');
+    own_stream text := '';
+BEGIN
+    -- The inbox has it, had it before its retention, discarded it, or knows that it is missing.
+    PERFORM FROM outbox_received AS r
+    WHERE r.aggregate_id = message.aggregate_id AND r.source = ANY (sources) AND r.outbox_id = previous_id
+    UNION ALL
+    SELECT FROM outbox_received_expired AS e
+    WHERE e.aggregate_id = message.aggregate_id AND e.source = ANY (sources) AND e.outbox_id >= previous_id
+    UNION ALL
+    SELECT FROM outbox_absent AS a
+    WHERE a.aggregate_id = message.aggregate_id AND a.source = ANY (sources) AND a.outbox_id = previous_id;
+    IF FOUND OR EXISTS (SELECT FROM outbox_identity AS i WHERE NOT i.waits_for_predecessors) THEN
+        RETURN false;
+    END IF;
+
+    -- A duplicate's turn has passed. Only what this transaction has recorded is new.
+    PERFORM FROM outbox_received AS r
+    WHERE (r.aggregate_id, r.source, r.outbox_id) = (message.aggregate_id, message.source, message.outbox_id)
+      AND r.received_at = now()
+    UNION ALL
+    SELECT FROM outbox_absent AS a
+    WHERE (a.aggregate_id, a.source, a.outbox_id) = (message.aggregate_id, message.source, message.outbox_id)
+      AND a.state = 'discarded' AND a.noted_at = now();
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+
+    -- The record of a discard expires without a trace, after 30 days at the earliest.
+    IF previous_tried_at < now() - interval '30 days'
+        AND EXISTS (SELECT FROM outbox_discard AS d WHERE d.event_type IN (unversioned, '*'))
+    THEN
+        RETURN false;
+    END IF;
+
+    -- A subscription may filter out the types that the inbox does not take, or has never seen.
+    IF link[3] = 'topic' THEN
+        IF EXISTS (SELECT FROM outbox_subscription)
+            AND NOT EXISTS (SELECT FROM outbox_subscription AS s WHERE s.event_type = unversioned)
+        THEN
+            RETURN false;
+        END IF;
+        own_stream := outbox_stream(message.source, outbox_percent_decode(link[7]), previous_type);
+    END IF;
+
+    -- What was sent before the inbox joined went to another consumer, or to none.
+    RETURN EXISTS (SELECT FROM outbox_reading AS r
+                   WHERE r.queue = link[1] AND r.stream = own_stream AND r.since <= previous_tried_at);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_lacks_predecessor IS
+    'Internal: whether a new message names a predecessor that should have arrived, and has not';
