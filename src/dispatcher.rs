@@ -43,6 +43,7 @@ use self::tasks::route_lease::RouteKeeper;
 use self::tasks::{Loops, bounds};
 use self::wakeup::Wakeup;
 use crate::model::config::{ConfigError, DispatcherConfig, DispatcherSettings, MIN_CONNECTIONS};
+use crate::publisher::link::Linker;
 use crate::publisher::{Destination, Publisher};
 use crate::store::Store;
 use crate::telemetry::health::Health;
@@ -313,6 +314,8 @@ impl<P: Publisher> Dispatcher<P> {
             .iter()
             .map(|(name, to)| QueueOf { aggregate_type: name.clone(), queue: to.label().to_owned() })
             .collect();
+        let linked_routes = routes.iter().filter(|(_, to)| self.publisher.sends_links(to)).cloned().collect();
+        let linker = source.map(|source| Linker::new(source, linked_routes, config.lease)).unwrap_or_default();
         let routes = RouteKeeper::new(store.clone(), config, routes, source, &self.source_queues, Arc::clone(&wakeup))
             .of_application(&self.application)
             .knowing_debts(self.inboxes.is_some())
@@ -330,6 +333,7 @@ impl<P: Publisher> Dispatcher<P> {
             application: Arc::clone(&self.application),
             destinations: Arc::new(Destinations::new(&self.settings, &self.publisher)),
             queues,
+            linker,
             routes: Arc::new(routes),
             fan_out: self.inboxes.clone().map(fan_out),
             lag,

@@ -10,7 +10,7 @@
 //! message would block its group until it expires, or be overtaken once it is in a dead-letter queue.
 //!
 //! `outbox_store` is the one way in. `outbox_receive` parses a broker's records for it, and a direct
-//! route passes its columns itself, unless the inbox has an older schema. Storing has five steps:
+//! route passes its columns itself, unless the inbox has an older schema. Storing has six steps:
 //!
 //! 1. `outbox_store_discards` counts the messages whose type the inbox does not take, and waits for no
 //!    lock.
@@ -19,10 +19,11 @@
 //! 4. `outbox_store_admit` asks `outbox_classify` whether to store, drop or gate each other message. It
 //!    draws the ids and records the receipts.
 //! 5. `outbox_store_insert` inserts the rows in arrival order, in one statement.
+//! 6. `outbox_store_waits` stops an aggregate that lacks a predecessor, and puts late messages in their places.
 //!
-//! Every received id is recorded. A high-water mark cannot tell a late message from a duplicate, and a
-//! chain of previous ids breaks behind an SNS filter. A copy that may have lost its identity becomes a
-//! gate, because it could be another outbox's message that only looks the same.
+//! Every received id is recorded, since neither a high-water mark nor the links can tell a late message from a
+//! duplicate. A copy that may have lost its identity becomes a gate, because it could be another outbox's
+//! message that only looks the same.
 //!
 //! The body is stored as text, since `jsonb` rejects other formats and NUL, and reorders keys. Hashes
 //! of bodies have their own table, because indexing `outbox_received` would have blocked receivers
@@ -97,6 +98,13 @@ pub(crate) async fn expects_records(store: &Store) -> Result<bool, StoreError> {
 pub(crate) async fn has_dispatcher(store: &Store) -> Result<bool, StoreError> {
     let query = sqlx::query_file_scalar!("src/inbox/sql/has_dispatcher.sql");
     query.fetch_one(store.executor()).await.map_err(failed("read route leases"))
+}
+
+/// Call it before the first receive from a queue. The inbox awaits no message that was sent earlier.
+#[cfg(feature = "sqs")]
+pub(crate) async fn start_reading(store: &Store, queue: &str) -> Result<(), StoreError> {
+    let query = sqlx::query_file!("src/inbox/sql/start_reading.sql", queue);
+    query.execute(store.executor()).await.map(drop).map_err(failed("store received messages"))
 }
 
 /// Up to 100 sources of the inbox's messages. It reads all records.

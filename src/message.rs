@@ -25,6 +25,9 @@ pub(crate) const REVISION_HEADER: &str = "outbox:revision";
 /// The reserved header with the id in a message's idempotency key, if `outbox reorder` has given the
 /// message another one since. It is never stored.
 const FORMER_ID_HEADER: &str = "outbox:former-id";
+/// The reserved header in which a publisher gets a message's link to its predecessor. It is never stored.
+#[cfg(feature = "dispatcher")]
+pub(crate) const LINK_HEADER: &str = "outbox:link";
 /// The attribute by which a resend tells an inbox where the message's aggregate has moved since.
 #[cfg(feature = "dispatcher")]
 pub(crate) const MOVED_TO_HEADER: &str = "outbox-moved-to";

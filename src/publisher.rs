@@ -10,6 +10,7 @@ use crate::model::reply::{Reply, with_parsed_reply};
 
 pub(crate) mod entry;
 mod limits;
+pub(crate) mod link;
 pub mod recording;
 pub(crate) mod rejection;
 pub(crate) mod routes;
@@ -202,6 +203,14 @@ pub trait Publisher: Send + Sync + 'static {
     /// lease is then limited to 150 s (P9). Return `false` if every consumer drops duplicates itself.
     fn has_deduplication_window(&self, destination: &Destination) -> bool {
         !self.is_handler(destination)
+    }
+
+    /// Whether each ordered message names its predecessor, so that an inbox notices a loss on the way (P10).
+    /// The publishers for SQS and SNS return `true`. **One that wraps them must forward this**, along with
+    /// [`source_name`](Self::source_name), [`destinations`](Self::destinations) and
+    /// [`aggregate_types`](Self::aggregate_types).
+    fn sends_links(&self, _destination: &Destination) -> bool {
+        false
     }
 
     /// The rest of a pause that the destination has requested. No request starts meanwhile.

@@ -16,6 +16,7 @@ use super::tasks::inboxes::InboxTasks;
 use super::tasks::inversions::InversionCheck;
 use super::tasks::listener::Notifications;
 use super::tasks::parking::{Parker, Sweeper};
+use super::tasks::placing::Placer;
 use super::tasks::purge::Purger;
 use super::tasks::recovery::Reaper;
 use super::tasks::reporter::Reporter;
@@ -56,6 +57,7 @@ impl Background {
         tasks.repeat(shared.lost.clone(), stop);
         let inboxes = InboxTasks { shared, heal_limit: self.heal_limit };
         inboxes.start(&mut tasks, stop);
+        tasks.repeat(Placer::new(store.clone(), Arc::clone(wakeup)), stop);
 
         // These keep claims cheap and prompt.
         let stranded = Arc::new(AtomicU64::new(0));

@@ -35,6 +35,7 @@ use super::tasks::route_lease::{ClaimableTypes, RoutePermit};
 use super::tasks::{DATABASE_BACKOFF, listener};
 use super::wakeup::WakeReason;
 use crate::message::Message;
+use crate::publisher::link::Linker;
 use crate::store::{Session, StoreError};
 use crate::telemetry::health::Pulse;
 use crate::telemetry::metrics;
@@ -67,6 +68,7 @@ pub(super) struct Claimer {
 
     tuning: ClaimTuning,
     extender: Extender,
+    linker: Linker,
     /// The last statement was an extension, so the next one claims new heads.
     has_just_extended: bool,
     /// Changes when a receiver in this process has stored messages since the last claim.
@@ -105,6 +107,7 @@ impl Claimer {
             to_publish_stage,
             event_type_queues: event_type_queues(&shared.destinations),
             extender: Extender::new(&shared.config),
+            linker: shared.linker.clone(),
             has_just_extended: false,
             arrivals: shared.store.watch_arrivals(),
             claimed_total: 0,
@@ -166,6 +169,7 @@ impl Claimer {
             None => self.claim(request, reserved, &clearance).await?,
         };
         self.tuning.count_until_they_end(&mut lanes);
+        self.linker.retain(|aggregate| self.extender.may_extend(aggregate));
         self.end_failures();
 
         // The lanes are sent together, so that requests fill up.
@@ -275,7 +279,12 @@ impl Claimer {
         sent_at: Instant,
     ) -> Result<(Claim, ClaimFindings), StoreError> {
         self.arrivals.mark_unchanged();
-        let claiming = statements::claim(&mut self.session, request, self.tuning.options());
+        let claiming = async {
+            let (mut claim, findings) = statements::claim(&mut self.session, request, self.tuning.options()).await?;
+            self.linker.restart(&claim.messages);
+            statements::link(&mut self.session, &mut self.linker, &mut claim.messages).await?;
+            Ok::<_, StoreError>((claim, findings))
+        };
 
         // After an error, messages may be leased anyway. A background task releases those.
         let claimed = self.pulse.during(claiming).await;
@@ -299,7 +308,12 @@ impl Claimer {
         let options = self.tuning.options();
 
         let sent_at = Instant::now();
-        let extending = statements::extend(&mut self.session, request, &owner_suffix, &plan.extensions, options);
+        let extending = async {
+            let session = &mut self.session;
+            let mut messages = statements::extend(session, request, &owner_suffix, &plan.extensions, options).await?;
+            statements::link(session, &mut self.linker, &mut messages).await?;
+            Ok::<_, StoreError>(messages)
+        };
 
         // After an error, messages may be leased anyway, each to its lane's owner with that suffix.
         let messages = self.pulse.during(extending).await.inspect_err(|_| {

@@ -15,6 +15,7 @@ use super::tasks::route_lease::RouteKeeper;
 use super::wakeup::Wakeup;
 use crate::message::MessageId;
 use crate::model::config::DispatcherConfig;
+use crate::publisher::link::Linker;
 use crate::store::Store;
 use crate::telemetry::health::Health;
 
@@ -41,6 +42,8 @@ pub(super) struct SharedState {
     pub(super) queues: Vec<QueueOf>,
     /// The lease by which all dispatchers agree on those destinations.
     pub(super) routes: Arc<RouteKeeper>,
+    /// Knows the routes whose messages name their predecessor. The claimer works with a clone.
+    pub(super) linker: Linker,
     /// Sends in the publisher's place, where that has a direct route.
     pub(super) fan_out: Option<Arc<FanOut>>,
     pub(super) lag: Lag,

@@ -24,6 +24,7 @@ pub(super) mod inboxes;
 pub(crate) mod inversions;
 pub(crate) mod listener;
 pub(crate) mod parking;
+pub(super) mod placing;
 pub(crate) mod purge;
 pub(crate) mod recovery;
 pub(super) mod reporter;

@@ -25,6 +25,7 @@ use super::run::{LISTED, Problem, Report, Run, Wait};
 use crate::message::{MOVED_TO_HEADER, Message};
 use crate::model::backoff::Backoff;
 use crate::model::outcome::Outcome;
+use crate::publisher::link::Linker;
 use crate::publisher::{Destination, Publisher};
 use crate::transport::client::Clients;
 
@@ -177,6 +178,11 @@ impl<F: FnMut(&Resend, Option<&Wait>)> Run<F> {
                 (Some(_), Some(until), None) => pass.postpone(until, candidate.now),
                 (_, _, obstacle) => finished.push((lane.head, obstacle.unwrap_or_else(|| "purged".to_owned()))),
             }
+        }
+
+        if let Some(source) = publisher.source_name().filter(|_| publisher.sends_links(queue)) {
+            let mut linker = Linker::new(source, vec![(None, queue.clone())], Duration::ZERO);
+            linker.link(self.store.executor(), &mut messages).await?;
         }
 
         let mut wait = None;

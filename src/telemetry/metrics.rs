@@ -253,6 +253,12 @@ pub(crate) const UNSAFE_ATTRIBUTES: Metric = own(
     &[QUEUE, Label { name: "filter", values: Values::Known(&["attributes", "body", "unknown", "none"]) }],
     "Messages that SNS accepted with an attribute value for which a filter policy may drop them",
 );
+pub(crate) const UNLINKED: Metric = own(
+    "outbox_unlinked_messages_total",
+    Kind::Counter,
+    &[QUEUE],
+    "Ordered messages sent to SQS or SNS without the link by which an inbox notices the loss of their predecessor",
+);
 pub(crate) const BREAKER_STATE: Metric =
     own("outbox_breaker_state", Kind::Gauge, &[QUEUE], "0 closed, 1 half open, 2 open");
 pub(crate) const BREAKER_OPENINGS: Metric =
@@ -574,6 +580,7 @@ pub const CATALOG: &[Metric] = &[
     ORDER_INVERSIONS,
     DEDUP_WINDOW_EXCEEDED,
     UNSAFE_ATTRIBUTES,
+    UNLINKED,
     BREAKER_STATE,
     BREAKER_OPENINGS,
     DESTINATION_TROUBLE,

@@ -177,6 +177,10 @@ impl Publisher for SnsPublisher {
         Some(&self.batches.source)
     }
 
+    fn sends_links(&self, _destination: &Destination) -> bool {
+        true
+    }
+
     fn system(&self) -> &'static str {
         "aws.sns"
     }

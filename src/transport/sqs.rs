@@ -57,8 +57,9 @@ pub fn is_refusal(last_error: &str) -> bool {
 ///
 /// The message group id is the aggregate id, the deduplication id is `{source}-{row id}`, and the
 /// body is the unmodified payload. The attributes are `outbox-id` (Number), `event-type`,
-/// `aggregate-type`, `created-at` and the headers (all String). `created-at` is omitted if there are
-/// seven headers, if a header has that name, or if it would exceed the size limit.
+/// `aggregate-type`, `created-at`, `outbox-link` and the headers (all String). `created-at` is omitted if
+/// there is no room for it, or if a header has that name. Only a [`Dispatcher`](crate::Dispatcher) knows the
+/// link to a message's predecessor.
 #[derive(Clone)]
 pub struct SqsPublisher {
     shared: Arc<PublisherState>,
@@ -204,6 +205,10 @@ impl Publisher for SqsPublisher {
 
     fn source_name(&self) -> Option<&str> {
         Some(&self.shared.batches.source)
+    }
+
+    fn sends_links(&self, _destination: &Destination) -> bool {
+        true
     }
 
     fn system(&self) -> &'static str {

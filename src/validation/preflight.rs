@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
 
-use crate::message::Message;
+use crate::message::{LINK_HEADER, Message};
 use crate::validation::{
     AGGREGATE_TYPE, EVENT_TYPE, InvalidMessage, MAX_HEADERS, OUTBOX_ID, check_aggregate_id, check_attributes,
     refused_character,
@@ -21,6 +21,9 @@ pub(crate) const MAX_SOURCE_BYTES: usize = MAX_DEDUPLICATION_ID_BYTES - 1 - MAX_
 
 /// The attribute with the time of creation. If there is no room, it is left out instead of a header.
 pub(crate) const CREATED_AT: &str = "created-at";
+
+/// The headers that make room for other attributes, in the order in which they go.
+pub(crate) const DROPPED_FOR_ROOM: [&str; 2] = ["tracestate", "traceparent"];
 
 const NUMBER: usize = "Number".len();
 const STRING: usize = "String".len();
@@ -43,8 +46,8 @@ pub(crate) enum Unsendable {
     TooLarge { size: usize, limit: usize, of: &'static str },
 }
 
-/// Validates a message and returns its headers. `limit` is the destination's maximum message size,
-/// and `of` is `queue`, `topic` or `inbox`.
+/// Validates a message and returns the headers to send, without its link. `limit` is the destination's maximum
+/// message size, and `of` is `queue`, `topic` or `inbox`.
 pub(crate) fn check(message: &Message, limit: usize, of: &'static str) -> Result<Vec<(String, String)>, Unsendable> {
     check_aggregate_id(&message.aggregate_id)?;
     // Before the costly checks, so that a huge payload is not read to its end.
@@ -58,7 +61,15 @@ pub(crate) fn check(message: &Message, limit: usize, of: &'static str) -> Result
     if let Some((at, character)) = refused_character(&message.payload) {
         return Err(Unsendable::BodyCharacter { character, at });
     }
-    let headers = message.headers().map_err(|_| Unsendable::Headers)?;
+
+    let mut headers = message.headers().map_err(|_| Unsendable::Headers)?;
+    headers.retain(|(name, _)| name != LINK_HEADER);
+    for dropped in DROPPED_FOR_ROOM {
+        if headers.len() > MAX_HEADERS {
+            headers.retain(|(name, _)| name != dropped);
+        }
+    }
+
     let texts = headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     check_attributes(&message.event_type, &message.aggregate_type, texts)?;
     Ok(headers)
@@ -66,16 +77,23 @@ pub(crate) fn check(message: &Message, limit: usize, of: &'static str) -> Result
 
 /// Whether a message that passed the check with these headers can also say when it was created.
 pub(crate) fn has_room_for_created_at(message: &Message, headers: &[(String, String)], limit: usize) -> bool {
-    headers.len() < MAX_HEADERS && size(message) <= limit && headers.iter().all(|(name, _)| name != CREATED_AT)
+    headers.len() < MAX_HEADERS
+        && least_size(message) + CREATED_AT_BYTES <= limit
+        && headers.iter().all(|(name, _)| name != CREATED_AT)
 }
 
 /// The most bytes that a message adds to a request.
 pub(crate) fn size(message: &Message) -> usize {
-    least_size(message) + CREATED_AT_BYTES
+    let HeaderBytes { link, others } = header_bytes(&message.headers_json);
+    size_without_headers(message) + others + link + CREATED_AT_BYTES
 }
 
 /// Body, and names, types and values of the attributes that are never left out, in UTF-8.
 fn least_size(message: &Message) -> usize {
+    size_without_headers(message) + header_bytes(&message.headers_json).others
+}
+
+fn size_without_headers(message: &Message) -> usize {
     let ours = OUTBOX_ID.len()
         + NUMBER
         + decimals(message.id)
@@ -85,7 +103,7 @@ fn least_size(message: &Message) -> usize {
         + AGGREGATE_TYPE.len()
         + STRING
         + message.aggregate_type.len();
-    message.payload.len() + ours + headers_size(&message.headers_json)
+    message.payload.len() + ours
 }
 
 /// Whether a source name can stand in front of a row id in a deduplication id.
@@ -100,11 +118,19 @@ fn decimals(id: i64) -> usize {
 
 /// The size is asked for once a message, also where nothing will be sent: it walks the JSON text and copies nothing
 /// that has no escapes in it.
-fn headers_size(json: &str) -> usize {
+fn header_bytes(json: &str) -> HeaderBytes {
     if json == "{}" {
-        return 0;
+        return HeaderBytes::default();
     }
-    serde_json::Deserializer::from_str(json).deserialize_map(SizeOfHeaders).unwrap_or(json.len())
+    let measured = serde_json::Deserializer::from_str(json).deserialize_map(SizeOfHeaders);
+    measured.unwrap_or(HeaderBytes { link: 0, others: json.len() })
+}
+
+/// The names, types and values of a message's headers as attributes.
+#[derive(Default)]
+struct HeaderBytes {
+    link: usize,
+    others: usize,
 }
 
 struct SizeOfHeaders;
@@ -113,19 +139,20 @@ struct SizeOfHeaders;
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
 impl<'de> Visitor<'de> for SizeOfHeaders {
-    type Value = usize;
+    type Value = HeaderBytes;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a JSON object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<usize, A::Error> {
-        let mut size = 0;
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<HeaderBytes, A::Error> {
+        let mut bytes = HeaderBytes::default();
         while let Some((name, value)) = map.next_entry::<Text<'de>, &'de RawValue>()? {
             let text = serde_json::from_str::<Text<'de>>(value.get());
-            size += name.0.len() + STRING + text.map_or(value.get().len(), |text| text.0.len());
+            let size = if name.0 == LINK_HEADER { &mut bytes.link } else { &mut bytes.others };
+            *size += name.0.len() + STRING + text.map_or(value.get().len(), |text| text.0.len());
         }
-        Ok(size)
+        Ok(bytes)
     }
 }
 

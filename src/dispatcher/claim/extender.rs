@@ -103,6 +103,10 @@ impl Extender {
         (!plan.extensions.is_empty()).then_some(plan)
     }
 
+    pub(super) fn may_extend(&self, aggregate: &str) -> bool {
+        self.lanes.contains_key(aggregate)
+    }
+
     /// Messages per lane.
     fn depth(&self, per_message: Option<Duration>) -> usize {
         let messages = per_message.map_or(0, |time| AHEAD.as_micros() / time.as_micros().max(1)) as usize;

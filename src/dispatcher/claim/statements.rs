@@ -24,6 +24,7 @@ use crate::dispatcher::lag::{Lag, LagSighting};
 use crate::message::{Message, MessageId};
 use crate::model::crash;
 use crate::model::server::ServerStart;
+use crate::publisher::link::Linker;
 use crate::store::bounds::Bounds;
 use crate::store::{Position, Session, StoreError, failed, statement};
 
@@ -181,6 +182,20 @@ async fn complete(
         message.set_key(former_id, (revision > 0).then_some(revision));
     }
     Ok(messages)
+}
+
+/// Lets the claimed messages for SQS and SNS name their predecessors (P10).
+pub(super) async fn link(
+    session: &mut Session,
+    linker: &mut Linker,
+    messages: &mut [Message],
+) -> Result<(), StoreError> {
+    if linker.applies_to(messages) {
+        let mut connection = session.connection("claim").await?;
+        linker.link(session.executor(&mut connection), messages).await?;
+        session.keep(connection);
+    }
+    Ok(())
 }
 
 /// A claim in progress.

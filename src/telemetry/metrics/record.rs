@@ -323,6 +323,12 @@ pub(crate) fn unsafe_attributes(topic: &str, filter: &'static str) {
     series!(counter, super::UNSAFE_ATTRIBUTES.name, "queue" => topic.to_owned(), "filter" => filter).increment(1);
 }
 
+/// An ordered message leaves for a queue or a topic without its link.
+#[cfg(feature = "sqs")]
+pub(crate) fn unlinked(queue: &str) {
+    series!(counter, super::UNLINKED.name, "queue" => queue.to_owned()).increment(1);
+}
+
 /// Routes that this dispatcher does not use, because a running one disagrees with them.
 pub(crate) fn route_conflicts(routes: usize) {
     series!(gauge, ROUTE_CONFLICTS.name).set(routes as f64);

@@ -6,11 +6,12 @@ use futures::future::join_all;
 
 use super::reply::{EntryResult, outcomes};
 use super::size_limit::SizeLimit;
-use crate::message::Message;
+use crate::message::{LINK_HEADER, Message};
 use crate::model::outcome::Outcome;
 use crate::publisher::Destination;
 use crate::publisher::entry::{Entry, entry};
 use crate::publisher::rejection::Rejection;
+use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::aws::classify::{Fault, request_fault};
 use crate::transport::aws::failure::Failed;
@@ -54,6 +55,7 @@ pub(crate) struct Batches<S> {
     pub(crate) source: String,
     strays: LogRateLimiter,
     one_by_one: LogRateLimiter,
+    unlinked: LogRateLimiter,
 }
 
 impl<S: Service> Batches<S> {
@@ -64,6 +66,7 @@ impl<S: Service> Batches<S> {
             source: source.to_owned(),
             strays: LogRateLimiter::default(),
             one_by_one: LogRateLimiter::default(),
+            unlinked: LogRateLimiter::default(),
         }
     }
 
@@ -103,6 +106,7 @@ impl<S: Service> Batches<S> {
             .map(|(place, message)| match self.entry(place, message, limit) {
                 _ if held_back.contains(&message.aggregate_id) => Some(Outcome::Untried),
                 Ok(entry) => {
+                    self.count_if_unlinked(destination, message, &entry);
                     entries.push(entry);
                     sent.push(place);
                     None
@@ -142,6 +146,18 @@ impl<S: Service> Batches<S> {
     /// Validates a message and builds its entry, using its index as the id.
     fn entry(&self, place: usize, message: &Message, limit: usize) -> Result<Entry, Outcome> {
         entry(&self.source, place, message, limit, S::KIND).map_err(|unsendable| unsendable.outcome())
+    }
+
+    /// An inbox does not notice if the predecessor of such a message is lost.
+    fn count_if_unlinked(&self, destination: &Destination, message: &Message, entry: &Entry) {
+        if entry.has_link() || message.aggregate_id.ends_with(&format!("#{}", message.id)) {
+            return;
+        }
+
+        metrics::unlinked(destination.label());
+        if message.headers_json.contains(LINK_HEADER) {
+            repeated!(target: LOG, self.unlinked, warn, %destination, id = message.id, "a message has no room for the link to its predecessor: use fewer headers, or a smaller payload");
+        }
     }
 
     /// Sends one request and returns the outcomes in entry order.

@@ -164,7 +164,7 @@ proptest! {
         message.headers_json = json.to_string();
         let sent = message.headers().unwrap();
         let expected: usize = sent.iter().map(|(name, value)| name.len() + "String".len() + value.len()).sum();
-        prop_assert_eq!(headers_size(&message.headers_json), expected);
+        prop_assert_eq!(header_bytes(&message.headers_json).others, expected);
     }
 }
 

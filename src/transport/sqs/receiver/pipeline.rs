@@ -22,7 +22,7 @@ use super::last_polls::LastPolls;
 use super::queue::{InboundQueue, ReceivedBatch};
 use super::wait::{self, PollWait};
 use crate::inbox::receiving::{InboundError, Pause, ReceiverError, STORE_STEP, committed};
-use crate::inbox::{Received, is_inbox, receive};
+use crate::inbox::{Received, is_inbox, receive, start_reading};
 use crate::store::Store;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
@@ -110,6 +110,13 @@ impl ReceivePipeline {
         }
         // An empty call shows that storing works, before any message is received.
         self.store(Vec::new()).await?;
+        while let Err(error) = start_reading(&self.store, self.queue.name()).await {
+            if !self.pause.after_store(error).await? {
+                return Ok(());
+            }
+        }
+        self.pause.succeeded(STORE_STEP);
+
         while !stop.is_cancelled() {
             self.start_polls();
             tokio::select! {
