@@ -7,6 +7,7 @@ mod group_batching;
 mod handlers;
 mod lanes;
 mod leases;
+mod links;
 mod outage;
 mod pipeline;
 mod readiness;

@@ -32,6 +32,7 @@ mod links;
 mod moved;
 mod optional;
 mod polling;
+mod predecessors;
 mod process;
 mod properties;
 mod purge_bound;
