@@ -5,7 +5,7 @@ use sqlx::{Postgres, Transaction};
 
 use crate::database_error::describe;
 use crate::message::{BODY_HEADER, MessageId, NewMessage, TEXT_BODY};
-use crate::validation::{MAX_BYTES, attributes_size, check_attributes, payload_size, text_body_size};
+use crate::validation::{MAX_BYTES, attributes_size, check_new_attributes, payload_size, text_body_size};
 
 pub use crate::validation::{InvalidMessage, MAX_AGGREGATE_ID_CHARS, check_aggregate_id, check_headers, check_payload};
 
@@ -44,6 +44,8 @@ pub(crate) fn explain(error: &sqlx::Error) -> &'static str {
 impl NewMessage {
     /// Checks the limits that the database or the broker would otherwise enforce later.
     ///
+    /// In a handler, the database also needs room for the header `outbox-cause`, which this does not check.
+    ///
     /// # Errors
     /// The first violation found.
     pub fn validate(&self) -> Result<(), InvalidMessage> {
@@ -68,7 +70,8 @@ impl NewMessage {
         let headers = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let headers: Vec<_> = headers.filter(|header| *header != (BODY_HEADER, TEXT_BODY)).collect();
         let is_text = headers.len() < self.headers.len();
-        let attributes_size = attributes_size(&self.event_type, &self.aggregate_type, headers.iter().copied());
+        let attributes_size =
+            attributes_size(&self.event_type, &self.aggregate_type, headers.iter().copied(), self.ordered);
         let payload_size = if is_text {
             let not_a_string = |_| InvalidMessage::PayloadNotJson("a text body must be a JSON string".to_owned());
             text_body_size(&serde_json::from_str::<String>(&self.payload).map_err(not_a_string)?)?
@@ -79,7 +82,7 @@ impl NewMessage {
         if self.headers.iter().any(|(name, value)| name.contains('\0') || value.contains('\0')) {
             return Err(InvalidMessage::NulCharacter("headers"));
         }
-        check_attributes(&self.event_type, &self.aggregate_type, headers.into_iter())?;
+        check_new_attributes(&self.event_type, &self.aggregate_type, headers.into_iter(), self.ordered)?;
 
         let size = payload_size + attributes_size;
         if size > MAX_BYTES { Err(InvalidMessage::TooLarge { size }) } else { Ok(()) }

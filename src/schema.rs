@@ -243,6 +243,7 @@ async fn apply(pool: &PgPool, from: &mut i64) -> Result<(), SqlxMigrateError> {
             *from = history::restore(&own).await?.unwrap_or(0);
             history::create(&own).await?;
         }
+        history::check_producers(&own, *from).await?;
         history::migrator(*from == 0).run(&own).await
     }
     .await;

@@ -28,6 +28,8 @@ pub(crate) const AGGREGATE_TYPE: &str = "aggregate-type";
 pub(crate) const MAX_ATTRIBUTES: usize = 10;
 /// Most headers: what our own three attributes leave.
 pub(crate) const MAX_HEADERS: usize = MAX_ATTRIBUTES - 3;
+/// Most bytes of the link to the predecessor, for which an ordered message leaves room.
+const LINK_RESERVE_BYTES: usize = 512;
 const MAX_NAME_BYTES: usize = 256;
 
 /// Most bytes of a `SendMessageBatch` request, and of a message in a queue that sets no lower limit; attributes count.
@@ -68,8 +70,11 @@ pub enum InvalidMessage {
     /// The headers are not a JSON object with string values.
     #[error(r#"headers must be a JSON object of strings: write {{"name": "value"}}"#)]
     HeadersNotTexts,
-    /// There are more headers than SQS allows.
-    #[error("{0} headers: SQS allows {MAX_ATTRIBUTES} attributes, and the outbox uses 3")]
+    /// There are more headers than SQS has room for. `traceparent` and `tracestate` do not count.
+    #[error(
+        "{0} headers: SQS has room for 6, or 7 in an unordered message, beside the outbox's own attributes; \
+         move the others into the payload"
+    )]
     TooManyHeaders(usize),
     /// A header name is invalid or reserved.
     #[error("header name {name:?} {problem}")]
@@ -150,17 +155,43 @@ pub(crate) fn check_attributes<'a>(
     Ok(())
 }
 
-/// The bytes that attributes add to a message: names, types and values, including our own three.
+/// As [`check_attributes`], before a message is stored. An ordered one leaves an attribute for its link, and
+/// trace headers do not count, since the dispatcher drops them to make room.
+///
+/// # Errors
+/// The first thing that SQS would refuse.
+pub(crate) fn check_new_attributes<'a>(
+    event_type: &str,
+    aggregate_type: &str,
+    headers: impl Iterator<Item = (&'a str, &'a str)>,
+    is_ordered: bool,
+) -> Result<(), InvalidMessage> {
+    let (trace, own): (Vec<_>, Vec<_>) = headers.partition(|(name, _)| is_trace_header(name));
+    if own.len() + usize::from(is_ordered) > MAX_HEADERS {
+        return Err(InvalidMessage::TooManyHeaders(own.len()));
+    }
+
+    check_attributes(event_type, aggregate_type, own.into_iter())?;
+    trace.into_iter().try_for_each(|(name, value)| check_value(name, value))
+}
+
+pub(crate) fn is_trace_header(name: &str) -> bool {
+    name.eq_ignore_ascii_case("traceparent") || name.eq_ignore_ascii_case("tracestate")
+}
+
+/// The bytes that attributes add to a message: names, types and values, including our own.
 pub(crate) fn attributes_size<'a>(
     event_type: &'a str,
     aggregate_type: &'a str,
     headers: impl Iterator<Item = (&'a str, &'a str)>,
+    is_ordered: bool,
 ) -> usize {
     // The id is not known yet. Ids follow the clock in microseconds.
     const ID_DIGITS: usize = 16;
     let strings = headers.chain([(EVENT_TYPE, event_type), (AGGREGATE_TYPE, aggregate_type)]);
     let strings: usize = strings.map(|(name, value)| name.len() + "String".len() + value.len()).sum();
-    strings + OUTBOX_ID.len() + "Number".len() + ID_DIGITS
+    let link = if is_ordered { LINK_RESERVE_BYTES } else { 0 };
+    strings + OUTBOX_ID.len() + "Number".len() + ID_DIGITS + link
 }
 
 fn check_value(name: &str, value: &str) -> Result<(), InvalidMessage> {

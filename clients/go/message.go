@@ -66,7 +66,8 @@ func (d Definition[T]) Tombstone(aggregateID string) Message {
 // An Option changes a message.
 type Option func(*Message)
 
-// WithHeaders adds headers. A message can have seven, or six with a binary body.
+// WithHeaders adds headers. A message can have six. A binary body, and enqueuing in a handler, each
+// leave one fewer. An unordered message has one more.
 func WithHeaders(headers map[string]string) Option {
 	return func(m *Message) { maps.Copy(m.headers, headers) }
 }

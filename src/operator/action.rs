@@ -361,9 +361,11 @@ impl<'a> Action<'a> {
     /// The gates that must go through [`repair_one`](Self::repair_one).
     pub(super) async fn needs_repair(&self, store: &Store, deaths: &[Death]) -> Result<HashSet<MessageId>, StoreError> {
         let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
+        let may_displace_link = self.resolution.new_contents().is_some_and(|contents| contents.may_displace_link());
         Ok(match (self.resolution, self.repair) {
             (Answer::Skip, _) => HashSet::new(),
             (_, Some(_)) => ids.into_iter().collect(),
+            (_, None) if may_displace_link => ids.into_iter().collect(),
             (_, None) => repair::placeholders(store, &ids).await?.into_iter().collect(),
         })
     }

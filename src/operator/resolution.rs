@@ -1,7 +1,8 @@
 //! Writes retries, replacements and skips, each with its audit entry.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
+use serde::de::IgnoredAny;
 use sqlx::PgConnection;
 
 use crate::inspect::blocked::{self, Blocked};
@@ -9,7 +10,7 @@ use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
 use crate::store::{Store, StoreError, failed};
-use crate::validation::{InvalidMessage, check_headers, check_payload};
+use crate::validation::{InvalidMessage, MAX_BYTES, MAX_HEADERS, check_headers, check_payload};
 use crate::{inbox, inspect, registry};
 
 /// An operator's resolution of a dead message.
@@ -44,6 +45,14 @@ impl NewContents<'_> {
     pub fn check(&self) -> Result<(), AnswerError> {
         self.payload.map_or(Ok(()), check_payload).map_err(AnswerError::Payload)?;
         self.headers.map_or(Ok(()), check_headers).map_err(AnswerError::Headers)
+    }
+
+    /// Whether these could take the room for the link, beside what the message keeps: `outbox-binary`,
+    /// `outbox-cause` and its other part. Only the database can tell then.
+    pub(super) fn may_displace_link(&self) -> bool {
+        let headers = self.headers.and_then(|json| serde_json::from_str::<BTreeMap<String, IgnoredAny>>(json).ok());
+        let bytes = self.payload.map_or(0, str::len) + self.headers.map_or(0, str::len);
+        headers.is_some_and(|headers| headers.len() + 2 >= MAX_HEADERS) || bytes > MAX_BYTES / 2
     }
 }
 

@@ -32,6 +32,13 @@ pub(super) const KEEPS_SOURCE: i64 = 43;
 /// Follows migration [`STORES_SOURCE`], but only in a new installation, for which no program has computed one.
 pub(super) const DRAW_SOURCE: &str = include_str!("history/draw_source.sql");
 
+/// The migration that lowers the limits of a message, and the quotes of its block that checks them.
+const LOWERS_LIMITS: i64 = 53;
+const PRODUCERS_FIT: &str = "$producers_fit$";
+
+/// The first released schema, which has all that this block reads.
+const FIRST_RELEASED: i64 = 11;
+
 /// The migration files.
 pub(super) fn files() -> Migrator {
     sqlx::migrate!()
@@ -48,6 +55,20 @@ pub(super) fn migrator(is_new: bool) -> Migrator {
         migration.sql = AssertSqlSafe(sql).into_sql_str();
     }
     migrator
+}
+
+/// Each migration commits by itself. So where others precede [`LOWERS_LIMITS`], its check runs ahead of
+/// them, and a refused upgrade leaves the schema that the running release has.
+pub(super) async fn check_producers(pool: &PgPool, installed: i64) -> Result<(), MigrateError> {
+    if !(FIRST_RELEASED..LOWERS_LIMITS - 1).contains(&installed) {
+        return Ok(());
+    }
+
+    let files = files();
+    let migration = files.iter().find(|file| file.version == LOWERS_LIMITS).expect("no migration is ever deleted");
+    let block = migration.sql.as_str().split(PRODUCERS_FIT).nth(1).expect("no migration is ever edited");
+    let checked = pool.execute(AssertSqlSafe(format!("DO {PRODUCERS_FIT}{block}{PRODUCERS_FIT}"))).await;
+    checked.map(drop).map_err(|error| MigrateError::ExecuteMigration(error, LOWERS_LIMITS))
 }
 
 /// Whether exactly these files are applied, so that the migrator would neither change nor reject anything.

@@ -7,11 +7,10 @@ use {
 };
 
 use crate::message::{BODY_HEADER, NewMessage};
-use crate::validation::MAX_BYTES;
+use crate::validation::{MAX_BYTES, MAX_HEADERS, is_trace_header};
 
 const PARENT: &str = "traceparent";
 const STATE: &str = "tracestate";
-const MAX_HEADERS: usize = 7;
 
 /// Leaves 4 KiB for the trace context, and for what the outbox adds.
 const MAX_TRACED_BYTES: usize = MAX_BYTES - 4096;
@@ -92,7 +91,7 @@ pub(super) fn pass_on(message: &mut NewMessage) {
         (_, None) => return,
     };
 
-    let has_own = message.headers.keys().any(|name| [PARENT, STATE].iter().any(|it| name.eq_ignore_ascii_case(it)));
+    let has_own = message.headers.keys().any(|name| is_trace_header(name));
     if has_own || may_be_near_limit(message) {
         return;
     }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{InvalidMessage, check_attributes};
+use super::{InvalidMessage, check_new_attributes};
 
-/// Validates JSON headers, independently of the payload.
+/// Validates JSON headers, independently of the payload and of the room that an ordered message must leave.
 ///
 /// # Errors
 /// They are not a JSON object with string values, or PostgreSQL or SQS would reject them.
@@ -16,7 +16,8 @@ pub fn check_headers(headers: &str) -> Result<(), InvalidMessage> {
     }
     // Both of them were checked when the message was written.
     let (event_type, aggregate_type) = ("event", "type");
-    check_attributes(event_type, aggregate_type, headers.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+    let headers = headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    check_new_attributes(event_type, aggregate_type, headers, false)
 }
 
 #[cfg(test)]

@@ -91,8 +91,10 @@ async fn text_bodies_are_printed_as_valid_json_lines() {
 async fn producers_and_dispatchers_agree_on_the_size_limit() {
     let (database, store) = outbox(&[]).await;
     succeeds(&database, "recover");
-    let room = (1 << 20) - 67 - "te".len() - "hStringv".len();
-    for size in [room, room + 1] {
+    let sendable = (1 << 20) - 67 - "te".len() - "hStringv".len();
+    // A producer leaves room for the link.
+    let room = sendable - 512;
+    for size in [room, room + 1, sendable, sendable + 1] {
         let text = NewMessage::from_text("t", format!("text-{size}"), "e", "\"".repeat(size));
         let json = NewMessage::new("t", format!("json-{size}"), "e", &"x".repeat(size - 2)).unwrap();
         for message in [text, json].map(|message| message.header("h", "v")) {
@@ -108,8 +110,35 @@ async fn producers_and_dispatchers_agree_on_the_size_limit() {
                 write(insert).await.unwrap();
             }
         }
-        assert_eq!(drain(&database, &[]), if size == room { json!([[], []]) } else { json!([]) });
+        assert_eq!(drain(&database, &[]), if size <= sendable { json!([[], []]) } else { json!([]) });
     }
+}
+
+fn headers(count: usize) -> String {
+    (0..count).map(|n| (format!("h{n}"), "x")).collect::<serde_json::Value>().to_string()
+}
+
+/// The exit code of replacing the headers of a gate, which a plain INSERT or an older schema has stored.
+async fn replace_headers(before: usize, after: usize, is_ordered: bool) -> i32 {
+    let (database, store) = outbox(&[]).await;
+    let insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, ordered)
+                  VALUES ('t', 'a', 'e', '1', $1::jsonb, $2) RETURNING id::text";
+    let query = sqlx::query_scalar(insert).bind(headers(before)).bind(is_ordered);
+    let id: String = query.fetch_one(store.pool()).await.unwrap();
+    test_support::kill(&store, |_| "rejected".to_owned()).await;
+
+    let file = test_support::program::TempFile::new(&headers(after));
+    Outbox::on(&database).run(&["replace", &id, "--headers-file", file.path(), "--reason=x"]).code
+}
+
+#[tokio::test]
+async fn a_replacement_keeps_the_room_for_the_link() {
+    assert_eq!([replace_headers(1, 6, true).await, replace_headers(1, 7, true).await], [0, 1]);
+}
+
+#[tokio::test]
+async fn a_replacement_needs_no_room_for_a_link_that_the_message_would_not_get() {
+    assert_eq!([replace_headers(7, 7, true).await, replace_headers(1, 7, false).await], [0, 0]);
 }
 
 #[tokio::test]

@@ -26,11 +26,13 @@ const REFUSING: [(&str, &str); 12] = [
 ];
 
 /// These change nothing. They calculate with their arguments and the catalog, or return the source's name.
-const HARMLESS: [&str; 9] = [
+const HARMLESS: [&str; 11] = [
     "outbox_audited_source",
     "outbox_check_row",
     "outbox_check_transaction",
     "outbox_due_at",
+    "outbox_excess",
+    "outbox_invalid_part",
     "outbox_is_other_server",
     "outbox_location",
     "outbox_oldest_program",

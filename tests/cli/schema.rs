@@ -9,6 +9,7 @@ mod drift;
 mod emptied;
 mod fixture;
 mod identity;
+mod limits;
 mod print;
 mod row_security;
 mod upgrade;

@@ -28,6 +28,9 @@ STORED_ONCE = "stored-once"
 AGGREGATE_TYPES = ["order", "invoice"]
 POOL_SIZE = 4
 
+# A condition for `Aggregate.reaches`.
+FAILED = "last_error IS NOT NULL"
+
 # Longer than the handler's timeout of 1.5 s, so that the package must end a request by itself.
 SETTINGS = (
     "--listen=off --lease=10s --publish-timeout=5s --backoff-base=100ms --backoff-cap=300ms --breaker-base=100ms "

@@ -1,7 +1,7 @@
 """What a function enqueues has the function's event as its cause, and continues its trace."""
 
 import pytest
-from system import Aggregate, new_trace
+from system import FAILED, Aggregate, new_trace
 
 pytestmark = pytest.mark.both_layouts
 
@@ -55,7 +55,6 @@ def test_each_function_continues_its_own_trace(system):
     [
         (4, {"outbox-cause", "traceparent", "tracestate"}),
         (5, {"outbox-cause", "traceparent"}),
-        (6, {"outbox-cause"}),
     ],
 )
 def test_the_trace_leaves_a_header_for_the_cause(typed, account, own, added):
@@ -64,7 +63,7 @@ def test_the_trace_leaves_a_header_for_the_cause(typed, account, own, added):
     assert effect_headers(account).keys() == headers.keys() | added
 
 
-def test_seven_headers_can_be_forwarded(account):
-    headers = {f"h{place}": "x" for place in range(7)}
-    account.send(*FORWARD, headers)
-    assert effect_headers(account) == headers
+def test_a_function_cannot_forward_six_headers(typed, account):
+    account.send(*FORWARD, {f"h{place}": "x" for place in range(6)})
+    message = account.reaches(f"({FAILED} OR status = 'done')")
+    assert (message.status != "done", account.ledger()) == (True, [])

@@ -3,11 +3,9 @@
 from datetime import timedelta
 
 import pytest
-from system import Aggregate, eventually
+from system import FAILED, Aggregate, eventually
 
 pytestmark = pytest.mark.both_layouts
-
-FAILED = "last_error IS NOT NULL"
 
 
 def test_events_are_applied_in_order(system):

@@ -129,4 +129,4 @@ def test_the_trace_context_is_passed_on(opentelemetry, produce, written):
 
 
 def test_the_trace_context_makes_no_message_too_large(opentelemetry, produce):
-    assert "ids" in produce(("", {"text": "x" * (2**20 - 100)}), mode="rollback", traceparent=TRACE)
+    assert "ids" in produce(("", {"text": "x" * (2**20 - 512 - 100)}), mode="rollback", traceparent=TRACE)

@@ -23,9 +23,33 @@ async fn causes(service: &Service) -> Vec<String> {
     service.column(query).await
 }
 
-fn with_headers(count: usize) -> String {
-    let headers: serde_json::Value = (0..count).map(|n| (format!("h{n}"), "x")).collect();
-    format!("SELECT outbox_enqueue('invoice', 'invoice-1', 'Issued', '1', '{headers}')")
+/// Both trace headers, and `count` others.
+fn headers(count: usize) -> serde_json::Value {
+    let trace = ["traceparent", "tracestate"].map(str::to_owned);
+    (0..count).map(|n| format!("h{n}")).chain(trace).map(|name| (name, "x")).collect()
+}
+
+/// A function call and a plain INSERT, which are checked in different places.
+fn ways_to_enqueue(payload: &str, headers: &serde_json::Value, is_ordered: bool) -> [String; 2] {
+    let values = format!("'t', 'a', 'e', {payload}, '{headers}'");
+    [
+        format!("SELECT outbox_enqueue({values}, ordered => {is_ordered})"),
+        format!(
+            "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, ordered)
+             VALUES ({values}, {is_ordered})"
+        ),
+    ]
+}
+
+/// The SQLSTATE and the text with which a handler's statement fails.
+async fn refusal(service: &Service, statement: &str) -> String {
+    let mut tx = service.outbox.pool().begin().await.unwrap();
+    let handling = format!("SELECT ledger.outbox_apply('in-101'); {statement}");
+    let error = sqlx::raw_sql(sqlx::AssertSqlSafe(handling)).execute(&mut *tx).await.unwrap_err();
+    tx.rollback().await.unwrap();
+
+    let error = error.as_database_error().unwrap();
+    format!("{} {}", error.code().unwrap(), error.message())
 }
 
 fn run(service: &Service, args: &[&str]) -> String {
@@ -117,15 +141,59 @@ async fn a_webhook_gets_the_cause_decoded() {
 }
 
 #[tokio::test]
-async fn a_message_without_room_is_sent_and_reported() {
+async fn trace_headers_take_no_room_from_the_cause() {
     let billing = Service::new("billing").await;
-    billing.handle_orders(&[7], &with_headers(6)).await;
+    let ways = [ways_to_enqueue("'1'", &headers(5), true), ways_to_enqueue("'1'", &headers(6), false)];
+    billing.handle_orders(&[7], &ways.concat().join(";")).await;
+    assert_eq!(causes(&billing).await, ["shop/7 shop/7"; 4]);
+}
+
+#[tokio::test]
+async fn a_handler_cannot_use_the_header_of_the_cause() {
+    let billing = Service::new("billing").await;
+    billing.inbox.receive(&[ours("a", 7)]).await;
+    for (count, is_ordered) in [(6, true), (7, false)] {
+        for statement in ways_to_enqueue("'1'", &headers(count), is_ordered) {
+            let expected = format!(
+                "23514 {count} headers: SQS has room for 5 in a handler, or 6 in an unordered message, beside the \
+                 outbox's own attributes; move the others into the payload"
+            );
+            assert_eq!(refusal(&billing, &statement).await, expected);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_handler_cannot_use_the_bytes_of_the_cause() {
+    let billing = Service::new("billing").await;
+    billing.inbox.receive(&[ours("a", 7)]).await;
+    let largest = format!("to_jsonb(repeat('x', {}))", (1 << 20) - 67 - 512 - "te".len() - 2);
+    for statement in ways_to_enqueue(&largest, &json!({}), true) {
+        billing.sql(&statement).await;
+        assert_has(&refusal(&billing, &statement).await, "23514 at least 1048719 bytes with attributes");
+    }
+}
+
+#[tokio::test]
+async fn a_gate_without_room_for_the_cause_is_sent_once_it_has_room() {
+    let billing = Service::new("billing").await;
+    let or_gate = format!("SELECT outbox_enqueue_or_gate('t', 'a', 'e', '1', '{}', NULL, true, false)", headers(6));
+    billing.handle_orders(&[7], &or_gate).await;
+    assert_eq!(billing.column("SELECT error_code FROM outbox").await, ["InvalidContent"]);
+
+    assert_has(&run(&billing, &["replace", "1", "--remove-header=tracestate", "--reason=x"]), "exit 1");
+    assert_has(&run(&billing, &["replace", "1", "--remove-header=h0", "--reason=x"]), "exit 0");
+    assert_eq!(causes(&billing).await, ["shop/7 shop/7"]);
+}
+
+#[tokio::test]
+async fn a_message_that_an_older_schema_stored_without_its_cause_is_reported() {
+    let billing = Service::new("billing").await;
+    billing.handle_orders(&[7], INVOICE).await;
     assert!(!run(&billing, &["check"]).contains("outbox-cause"));
-    billing.handle_orders(&[8], &with_headers(7)).await;
-    billing.handle_orders(&[9], "SELECT outbox_enqueue('t', 'a', 'e', to_jsonb(repeat('x', 1048500)))").await;
-    assert_eq!(causes(&billing).await, ["shop/7 shop/7", "shop/8 ", "shop/9 "]);
-    assert_has(&run(&billing, &["run", "--drain", "--queue-url=inbox:ledger"]), "3 published");
-    assert_has(&run(&billing, &["check"]), "without room for the header outbox-cause, most recently 3,");
+
+    billing.sql("UPDATE outbox_cause SET has_header = false").await;
+    assert_has(&run(&billing, &["check"]), "without room for the header outbox-cause, most recently 1,");
 }
 
 #[tokio::test]

@@ -112,10 +112,10 @@ async fn only_the_oversized_record_of_a_batch_is_a_gate() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_of_the_maximum_size_arrives() {
     let it = Pipeline::with(1, &[("max.message.bytes", "1100000")]).await;
-    it.enqueue(&[NewMessage::from_text("order", "a", "Noted", "x".repeat((1 << 20) - 100))]).await;
+    it.enqueue(&[NewMessage::from_text("order", "a", "Noted", "x".repeat((1 << 20) - 612))]).await;
     it.ok("run --drain SEND");
     it.ok("receive --drain RECEIVE");
-    assert_eq!(it.handled("data")[0].as_str().unwrap().len(), (1 << 20) - 100);
+    assert_eq!(it.handled("data")[0].as_str().unwrap().len(), (1 << 20) - 612);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -68,8 +68,8 @@ async fn a_payload_is_too_large_only_if_its_text_in_the_database_is_and_without_
         runner.run(&(json(), any::<bool>()), |(json, just_fits)| {
             let padded = |padding: usize| format!("[{json}, \"{}\"]", "x".repeat(padding));
             let bare = runtime.block_on(stored_bytes(pool, &padded(0)));
-            // the outbox's own attributes
-            let limit = MAX_BYTES - 67 - "order".len() - "OrderPlaced".len();
+            // the outbox's own attributes, and the link
+            let limit = MAX_BYTES - 67 - 512 - "order".len() - "OrderPlaced".len();
             let padding = limit - bare + usize::from(!just_fits);
             let payload = padded(padding);
             prop_assert_eq!(runtime.block_on(stored_bytes(pool, &payload)), limit + usize::from(!just_fits));
@@ -106,9 +106,9 @@ fn headers_that_sqs_refuses_are_refused_where_they_are_written() {
     let with = |headers: &[(&str, &str)]| {
         headers.iter().fold(message(), |message, (name, value)| message.header(*name, *value)).validate()
     };
-    assert_eq!(with(&[("a", "1"), ("b", "1"), ("c", "1"), ("d", "1"), ("e", "1"), ("f", "1"), ("g", "1")]), Ok(()));
-    let eight: Vec<_> = ["a", "b", "c", "d", "e", "f", "g", "h"].into_iter().map(|name| (name, "1")).collect();
-    assert_eq!(with(&eight), Err(InvalidMessage::TooManyHeaders(8)));
+    let seven = ["a", "b", "c", "d", "e", "f", "g"].map(|name| (name, "1"));
+    assert_eq!(with(&seven[..6]), Ok(()));
+    assert_eq!(with(&seven), Err(InvalidMessage::TooManyHeaders(7)));
     assert!(matches!(with(&[("trace parent", "1")]), Err(InvalidMessage::HeaderName { .. })));
     assert!(matches!(with(&[("AWS.trace", "1")]), Err(InvalidMessage::HeaderName { .. })));
     assert!(matches!(with(&[("outbox-id", "1")]), Err(InvalidMessage::HeaderName { .. })));

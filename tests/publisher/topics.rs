@@ -163,7 +163,8 @@ async fn a_message_with_more_than_ten_attributes_is_dead_with_the_reason() {
     let outcomes = publish(&publisher_to(topic.endpoint(), topic.arn()).await, &messages).await;
     assert_eq!(classes(&outcomes), ["permanent", "published"]);
     let Outcome::Permanent { error } = &outcomes[0] else { panic!("{outcomes:?}") };
-    let expected = "PreflightRejected: 8 headers: SQS allows 10 attributes, and the outbox uses 3";
+    let expected = "PreflightRejected: 8 headers: SQS has room for 6, or 7 in an unordered message, beside the outbox's own attributes; \
+                    move the others into the payload";
     assert_eq!(error, expected);
     assert_eq!(topic.receive(1).await[0].attributes.len(), 10);
 }

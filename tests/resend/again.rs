@@ -54,6 +54,16 @@ async fn a_copy_beyond_the_limits_is_reported() {
 }
 
 #[tokio::test]
+async fn a_copy_needs_no_room_for_the_link() {
+    let shop = Shop::sent("a a").await;
+    shop.sql("UPDATE outbox SET headers = (SELECT jsonb_object_agg(n, 'x') FROM generate_series(1, 6) n) WHERE id = 1")
+        .await;
+    shop.sql("UPDATE outbox SET payload = to_jsonb(repeat('x', 1048400)) WHERE id = 2").await;
+    shop.exits(0, AGAIN);
+    assert_eq!(shop.copied().await, "1 2");
+}
+
+#[tokio::test]
 async fn a_copy_waits_for_an_open_producer() {
     let shop = Shop::sent("a b").await;
     let mut producer = shop.store.transaction().await.unwrap();

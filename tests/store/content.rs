@@ -55,7 +55,7 @@ const INVALID: &[(&str, &str, &str)] = &[
     ("headers", r#"'{"tracestate":""}'"#, "--remove-header"),
     ("headers", r#"'{"event-type":"secret"}'"#, "--remove-header"),
     ("headers", r#"'{"outbox:body":"text"}'"#, "--remove-header"),
-    ("headers", "(SELECT jsonb_object_agg(i, i)::text FROM generate_series(1, 8) i)", "--remove-header"),
+    ("headers", "(SELECT jsonb_object_agg(i, i)::text FROM generate_series(1, 7) i)", "--remove-header"),
     ("headers", "'secret'", "--headers-file"),
     ("headers", "'[1]'", "--headers-file"),
     ("available_at", "'infinity'", "outbox retry"),

@@ -26,6 +26,9 @@ async fn the_function_refuses_what_the_library_refuses() {
     let of = |aggregate_id: &str| message(aggregate_id, "e");
     let headers = |n: usize| (0..n).fold(of("a"), |message, nth| message.header(format!("h{nth}"), "v"));
     let large = |bytes: usize| NewMessage::from_json("order", "a", "e", format!("\"{}\"", "x".repeat(bytes)));
+    let traced = |message: NewMessage| message.header("TraceParent", "00-a-b-01").header("tracestate", "a=b");
+    // Less the outbox's three attributes, the link, both types and the payload's quotes.
+    let room = (1 << 20) - 67 - 512 - "ordere".len() - 2;
     let told = [
         NewMessage::from_json("", "a", "e", "{}"),
         of(""),
@@ -35,7 +38,13 @@ async fn the_function_refuses_what_the_library_refuses() {
         of("order-🎁"),
         of(&"a".repeat(129)),
         of(&"a".repeat(109)).unordered(),
-        headers(8),
+        headers(7),
+        headers(8).unordered(),
+        headers(6).header("outbox-binary", "image/png"),
+        traced(headers(7)),
+        traced(headers(6)).header("tracestate", ""),
+        large(room + 1),
+        large(room + 513).unordered(),
         of("a").header("x", ""),
         large(1 << 20),
     ];
@@ -65,12 +74,16 @@ async fn the_function_refuses_what_the_library_refuses() {
         of("order-42!~\"#"),
         of(&"a".repeat(128)),
         of(&"a".repeat(108)).unordered(),
-        headers(7),
+        headers(6),
+        headers(7).unordered(),
+        traced(headers(6)),
+        traced(headers(7)).unordered(),
         of("a").header("x".repeat(256), "\t\r\n ä 🎁"),
         of("a").header("awsx", "v").header("a.b-c_d", "v"),
         NewMessage::from_json("order", "a", "e", r#""\u0001 \n \uD83C\uDF81""#),
         NewMessage::from_json("order", "a", "e", "null"),
-        large((1 << 20) - 100),
+        large(room),
+        large(room + 512).unordered(),
     ];
     for (postgres, major) in Postgres::all() {
         let database = Database::on(postgres).await;

@@ -80,7 +80,7 @@ def test_the_connections_factories_do_not_matter(url, database):
         assert Outbox().enqueue(tx, PAID("order-1", Paid(1))) > 0
 
 
-@pytest.mark.parametrize(("own", "added"), [(0, 2), (5, 2), (6, 1), (7, 0)])
+@pytest.mark.parametrize(("own", "added"), [(0, 2), (5, 2), (6, 1)])
 def test_the_trace_context_takes_only_free_headers(tx, traced, own, added):
     headers = {f"h{number}": "v" for number in range(own)}
     assert stored(tx, "headers", headers=headers) == headers | dict(list(TRACE.items())[:added])

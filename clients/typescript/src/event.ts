@@ -3,7 +3,7 @@ import { mediaType } from "./binary.js";
 
 /** How a message is sent. */
 export interface MessageOptions {
-    /** Up to seven message attributes, or six with a binary body. */
+    /** Up to six message attributes: one fewer with a binary body or in a handler, and one more if unordered. */
     readonly headers?: Readonly<Record<string, string>>;
     /** Do not send it before this time. Later messages of its aggregate wait too. */
     readonly availableAt?: Date;

@@ -15,34 +15,33 @@ DECLARE
         getdatabaseencoding())), 'hex'), 32);
     place CONSTANT integer := coalesce((cause ->> key)::integer, 0) + 1;
     name text := (cause ->> 'source') || '/' || (cause ->> 'id');
-    marked jsonb;
-    has_room boolean;
+    problem text;
 BEGIN
     -- A test can store an inbox's next message in the transaction that applied the last one.
     IF name IS NULL OR NEW.headers ? 'outbox:source' THEN
         RETURN NEW;
     END IF;
+
+    -- Without the header, a replay would be applied twice (P11). A plain INSERT has no other check.
+    -- A gate of outbox_enqueue_or_gate is checked when it is replaced.
+    problem := (outbox_excess(NEW.aggregate_type, NEW.event_type, NEW.payload, NEW.headers, NEW.ordered,
+                              current_setting('outbox.cause'))).problem;
+    IF problem IS NOT NULL AND NEW.status <> 'dead' THEN
+        RAISE EXCEPTION '%', problem USING ERRCODE = 'check_violation';
+    END IF;
+
     -- The rollback of a savepoint also takes this count back.
     PERFORM set_config('outbox.cause', (cause || jsonb_build_object(key, place))::text, true);
     IF name COLLATE "C" !~ '^[A-Za-z0-9_.:-]+/[A-Za-z0-9_.:-]+$' THEN
         name := outbox_percent_encode(cause ->> 'source', '/;\') || '/'
                 || outbox_percent_encode(cause ->> 'id', '/;\');
     END IF;
-    marked := outbox_with_cause(NEW.headers, concat_ws(';', name, key, place, cause ->> 'handling', NEW.id));
-    -- An upper bound of the size that SQS counts, against its maximum of 1 MiB.
-    has_room := marked <> NEW.headers AND 128 + octet_length(marked::text)
-        + octet_length(NEW.aggregate_type) + octet_length(NEW.event_type)
-        + octet_length(CASE WHEN NEW.headers ->> 'outbox:body' = 'text' THEN NEW.payload #>> '{}'
-                            ELSE NEW.payload::text END) <= 1048576;
-    IF has_room THEN
-        NEW.headers := marked;
-    ELSIF NOT has_room THEN
-        RAISE WARNING 'message % has no room for the header outbox-cause, so consumers would apply '
-            'it again after a restore: use at most 6 headers, and less than 1 MiB', NEW.id;
-    END IF;
+    NEW.headers := outbox_with_cause(
+        NEW.headers, concat_ws(';', name, key, place, cause ->> 'handling', NEW.id));
+
     -- A test cleaner may have restarted the ids without emptying this table.
     INSERT INTO outbox_cause (message_id, has_header, source, producer_id)
-    VALUES (NEW.id, has_room IS TRUE, cause ->> 'source', cause ->> 'id')
+    VALUES (NEW.id, coalesce(NEW.headers ? 'outbox-cause', false), cause ->> 'source', cause ->> 'id')
     ON CONFLICT (message_id) DO UPDATE
     SET has_header = excluded.has_header, source = excluded.source, producer_id = excluded.producer_id;
     RETURN NEW;

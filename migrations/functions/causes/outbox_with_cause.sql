@@ -6,7 +6,8 @@ BEGIN
         RETURN headers;
     ELSIF headers <> '{}' THEN
         IF (SELECT count(*) >= 7 FROM jsonb_object_keys(headers - 'outbox-cause') AS h (name)
-            WHERE NOT starts_with(h.name, 'outbox:'))
+            WHERE NOT starts_with(h.name, 'outbox:')
+              AND lower(h.name COLLATE "C") NOT IN ('traceparent', 'tracestate'))
         THEN
             RETURN headers;
         END IF;
@@ -16,4 +17,4 @@ END
 $$;
 
 COMMENT ON FUNCTION outbox_with_cause IS
-    'Internal: sets the header outbox-cause, unless there are 7 others';
+    'Internal: sets the header outbox-cause, unless there are 7 others beside the trace';

@@ -9,6 +9,7 @@ DECLARE
     is_ordered boolean := coalesce(ordered, true);
     due timestamptz := coalesce(available_at, now());
     parsed record;
+    excess record;
     error text;
     codes text;
     new_id bigint;
@@ -18,10 +19,13 @@ BEGIN
     parsed := outbox_parse(
         aggregate_type COLLATE "default", coalesce(key, CASE WHEN NOT is_ordered THEN 'no-key' END),
         event_type, payload, headers, '{}', is_ordered, is_text);
+    excess := outbox_excess(aggregate_type, event_type, parsed.payload, parsed.headers, is_ordered,
+                            current_setting('outbox.cause', true));
     error := 'InvalidContent: ' || coalesce(
         left(problem, 400) || '; correct it with `outbox replace` and --payload-file'
             || CASE WHEN key IS NULL AND is_ordered THEN ' and --set-aggregate-id' ELSE '' END,
-        parsed.problem);
+        parsed.problem,
+        excess.problem || '; correct it with `outbox replace` and ' || excess.options);
     IF error IS NOT NULL THEN
         codes := 'InvalidContent';
         parsed.payload := 'null'::jsonb;

@@ -1,4 +1,5 @@
 -- This function writes nothing, so its EXCEPTION block is never assigned a subtransaction id.
+-- Its callers check the limits, with outbox_excess.
 --
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_parse(
@@ -28,7 +29,7 @@ BEGIN
         ELSE
             payload := raw_payload::jsonb;
         END IF;
-        problem := coalesce(problem, outbox_refusal(
+        problem := coalesce(problem, outbox_invalid_part(
             coalesce(aggregate_type, ''), coalesce(aggregate_id, ''), coalesce(event_type, ''),
             payload, headers, ordered));
     -- The server's own message can quote the input.
@@ -45,7 +46,7 @@ BEGIN
         WHEN problem ~ '^(attribute ")?aggregate.type[" ]' THEN '--set-aggregate-type'
         WHEN problem ~ '^(attribute ")?event.type[" ]' THEN '--set-event-type'
         WHEN problem ~ '^payload cannot' THEN '--payload-file, or --text to send it unchanged'
-        WHEN problem ~ '^(payload|at least)' THEN '--payload-file'
+        WHEN problem ~ '^payload' THEN '--payload-file'
         WHEN problem ~ '^headers' THEN '--headers-file'
         ELSE '--remove-header or --headers-file' END;
 END

@@ -1,88 +1,14 @@
--- This function says why a message is invalid. It counts the size as src/validation does.
+-- This function says why this transaction cannot enqueue a message.
 --
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_refusal(
     aggregate_type text, aggregate_id text, event_type text, payload jsonb, headers jsonb,
     ordered boolean)
-RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
-DECLARE
-    -- SQS allows the characters of XML 1.0.
-    no_character CONSTANT text := '[\u0001-\u0008\u000B\u000C\u000E-\u001F\uFFFE\uFFFF]';
-    longest CONSTANT integer := CASE WHEN ordered THEN 128 ELSE 108 END;
-    body text;
-    size bigint;
-    header record;
+RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF aggregate_type = '' THEN RETURN 'aggregate_type is empty: provide a value'; END IF;
-    IF aggregate_id = '' THEN RETURN 'aggregate_id is empty: provide a value'; END IF;
-    IF event_type = '' THEN RETURN 'event_type is empty: provide a value'; END IF;
-    IF aggregate_id COLLATE "C" ~ '[^!-~]' THEN
-        RETURN format(
-            'aggregate_id contains ''%s'': SQS allows only ASCII letters, digits and punctuation',
-            substring(aggregate_id COLLATE "C" FROM '[^!-~]'));
-    END IF;
-    IF length(aggregate_id) > longest THEN
-        RETURN format(
-            'aggregate_id has %s characters: SQS requires a message group id of 1 to 128%s',
-            length(aggregate_id),
-            CASE WHEN NOT ordered THEN ', of which an unordered message needs 20 for its own id' END);
-    END IF;
-    IF headers ->> 'outbox:body' = 'text' THEN
-        IF jsonb_typeof(payload) <> 'string' THEN
-            RETURN 'a text body must be a JSON string: pass to_jsonb(body::text)';
-        END IF;
-        body := payload #>> '{}';
-        headers := headers - 'outbox:body';
-        IF body = '' THEN RETURN 'payload is empty: provide a value'; END IF;
-        IF body COLLATE "C" ~ no_character THEN
-            RETURN 'payload contains a control character, U+FFFE or U+FFFF: SQS does not allow it';
-        END IF;
-    ELSE
-        body := payload::text;
-        IF body COLLATE "C" ~ '[\uFFFE\uFFFF]' THEN
-            RETURN 'payload contains U+FFFE or U+FFFF: SQS does not allow this character';
-        END IF;
-    END IF;
-    IF event_type ~ no_character THEN
-        RETURN 'attribute "event-type" contains a character that SQS does not allow';
-    END IF;
-    IF aggregate_type ~ no_character THEN
-        RETURN 'attribute "aggregate-type" contains a character that SQS does not allow';
-    END IF;
-    -- 67 bytes: the names and types of the outbox's three attributes, and an id of 16 digits.
-    size := 67::bigint + octet_length(body) + octet_length(event_type) + octet_length(aggregate_type);
-    IF headers <> '{}' THEN
-        IF jsonb_typeof(headers) <> 'object' THEN
-            RETURN 'headers must be a JSON object: write {"name": "value"}';
-        END IF;
-        IF (SELECT count(*) > 7 FROM jsonb_object_keys(headers)) THEN
-            RETURN format('%s headers: SQS allows 10 attributes, and the outbox uses 3',
-                          (SELECT count(*) FROM jsonb_object_keys(headers)));
-        END IF;
-        FOR header IN
-            SELECT h.name, coalesce(h.value #>> '{}', 'null') AS value
-            FROM jsonb_each(headers) AS h (name, value)
-            ORDER BY h.name COLLATE "C"
-        LOOP
-            size := size + octet_length(header.name) + length('String') + octet_length(header.value);
-            IF header.name !~ '^[A-Za-z0-9_.-]+$' OR length(header.name) > 256
-                OR header.name ~* '^(aws|amazon)\.' OR header.name ~ '^\.|\.$|\.\.'
-                OR header.name IN ('outbox-id', 'event-type', 'aggregate-type') THEN
-                RETURN format('header name "%s" is invalid in SQS, or reserved by the outbox',
-                              left(header.name, 64));
-            END IF;
-            IF header.value = '' THEN
-                RETURN format('attribute "%s" is empty: SQS requires at least 1 character', header.name);
-            END IF;
-            IF header.value ~ no_character THEN
-                RETURN format('attribute "%s" contains a character that SQS does not allow', header.name);
-            END IF;
-        END LOOP;
-    END IF;
-    IF size > 1048576 THEN
-        RETURN format('at least %s bytes with attributes: the SQS maximum is 1048576; '
-                      'store the payload elsewhere and send a reference', size);
-    END IF;
-    RETURN NULL;
+    RETURN coalesce(
+        outbox_invalid_part(aggregate_type, aggregate_id, event_type, payload, headers, ordered),
+        (outbox_excess(aggregate_type, event_type, payload, headers, ordered,
+                       current_setting('outbox.cause', true))).problem);
 END
 $$;

@@ -14,6 +14,8 @@ DECLARE
                                 THEN message.headers ->> 'outbox-cause' END;
     fields jsonb;
     parsed record;
+    needs_link boolean;
+    excess record;
 BEGIN
     -- A received message: the limits of SQS do not apply, and outbox_inbox restores its identity.
     IF message.headers ?& '{outbox:source,outbox:id}' THEN
@@ -34,6 +36,9 @@ BEGIN
             THEN 'it would exceed 4 MiB as JSON: provide a smaller payload' END;
         RETURN;
     END IF;
+    -- A stored message that has no room for the link need not make room for it.
+    needs_link := (outbox_excess(message.aggregate_type, message.event_type, message.payload,
+                                 message.headers, true, NULL)).problem IS NULL;
     IF message.headers ->> 'outbox:body' <> 'text' THEN
         SELECT r.original_payload, r.original_headers, r.original_fields
         INTO body, raw_headers, fields
@@ -72,9 +77,12 @@ BEGIN
         ARRAY(SELECT jsonb_array_elements_text(changes -> 'without_headers')), true,
         is_text OR (changes ->> 'is_text')::boolean);
     message.payload := parsed.payload;
-    message.headers := outbox_with_cause(parsed.headers, cause);
+    message.headers := parsed.headers || jsonb_strip_nulls(jsonb_build_object('outbox-cause', cause));
     stored := message;
-    problem := parsed.problem;
+    excess := outbox_excess(message.aggregate_type, message.event_type, message.payload,
+                            message.headers, message.ordered AND needs_link, NULL);
+    problem := coalesce(parsed.problem,
+                        excess.problem || '; correct it with `outbox replace` and ' || excess.options);
 END
 $$;
 

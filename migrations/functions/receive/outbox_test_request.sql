@@ -44,7 +44,9 @@ BEGIN
         THEN 'a binary body cannot be returned as text: use the format cloudevents'
         WHEN secret IS NOT NULL AND (encoded ~ '^[A-Za-z0-9+/]+$' AND length(encoded) % 4 <> 1) IS NOT TRUE
         THEN 'the secret is malformed: pass the one of the handler, whsec_ followed by Base64'
-        ELSE outbox_refusal(aggregate_type, aggregate_id, event_type, payload, message_headers, true) END;
+        ELSE coalesce(
+            outbox_invalid_part(aggregate_type, aggregate_id, event_type, payload, message_headers, true),
+            (outbox_excess(aggregate_type, event_type, payload, message_headers, false, NULL)).problem) END;
     IF problem IS NOT NULL THEN
         RAISE EXCEPTION '%', problem USING ERRCODE = 'invalid_parameter_value';
     END IF;

@@ -13,10 +13,11 @@ BEGIN
         -- A copy needs room for one more header. The limits of SQS do not apply to a handler.
         WHEN m.size_bytes > 4194000 THEN 'unsendable'
         WHEN m.headers ? 'outbox:id' OR starts_with(m.queue, 'webhook:') THEN NULL
+        -- Checked as unordered: a copy without room for the link is sent without it.
         WHEN outbox_refusal(m.aggregate_type, 'any', m.event_type, m.payload,
                             m.headers - 'outbox-cause'
                                 || jsonb_build_object('outbox-original-id', m.id::text),
-                            true) IS NOT NULL THEN 'unsendable' END;
+                            false) IS NOT NULL THEN 'unsendable' END;
 END
 $$;
 

@@ -52,8 +52,7 @@ pub(crate) async fn check_two_phase(store: &Store, deadline: Instant) -> Option<
     Some(Check::new(TWO_PHASE, State::Warning, finding))
 }
 
-/// An inbox recognizes a replay by a header (P11). Refusing a message without room for it would fail
-/// handlers that worked before.
+/// An inbox recognizes a replay by a header (P11). Before schema 53, a message could be stored without it.
 pub(crate) async fn check_causes(store: &Store, deadline: Instant) -> Option<Check> {
     let query = sqlx::query_file_scalar!("src/inspect/sql/check_causes.sql");
     let id = match query_by(deadline, query.fetch_optional(store.executor())).await {
@@ -62,7 +61,8 @@ pub(crate) async fn check_causes(store: &Store, deadline: Instant) -> Option<Che
     };
     let finding = format!(
         "a handler enqueued messages without room for the header outbox-cause, most recently {id}, so consumers \
-         would apply them again after a restore of this database: use at most 6 headers, and less than 1 MiB"
+         would apply them again after a restore of this database: in a handler, use at most 5 headers, and less \
+         than 1 MiB"
     );
     Some(Check::new(CAUSES, State::Warning, finding))
 }

@@ -82,7 +82,7 @@ fn seven_headers_are_the_most_beside_the_outboxs_own_attributes() {
     let headers: Vec<_> = names.iter().map(|name| (name.as_str(), "v")).collect();
     assert_eq!(check(&message(&headers[..7]), LIMIT).unwrap().len(), 7);
     let reason = check(&message(&headers), LIMIT).unwrap_err().to_string();
-    assert_eq!(reason, "8 headers: SQS allows 10 attributes, and the outbox uses 3");
+    assert_eq!(reason, InvalidMessage::TooManyHeaders(8).to_string());
 }
 
 #[test]

@@ -25,7 +25,7 @@ async fn invalid_rows_become_gates() {
             ("event_type", "NULL"),
             ("headers", r#"'{"a": ""}'"#),
             ("headers", r#"'{"outbox-id": "1"}'"#),
-            ("headers", "(SELECT jsonb_object_agg(n, n) FROM generate_series(1, 8) AS n)"),
+            ("headers", "(SELECT jsonb_object_agg(n, n) FROM generate_series(1, 7) AS n)"),
             ("headers", "'[]'"),
         ] {
             shop.sql(&format!("INSERT INTO events (aggregate_id, {column}) VALUES ('a', {value})")).await;

@@ -14,7 +14,7 @@ import java.util.Optional;
  * @param type its definition
  * @param aggregateId the unit of ordering; unique across aggregate types
  * @param payload the body
- * @param headers at most seven, or six with a binary body
+ * @param headers at most six; one fewer with a binary body, one fewer in a handler, and one more if unordered
  * @param availableAt it is not sent before this time
  * @param ordered whether it waits for the earlier messages of its aggregate
  */
