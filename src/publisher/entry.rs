@@ -8,7 +8,7 @@ use tracing::warn;
 use super::link::{self, LINK};
 use crate::message::{LINK_HEADER, MOVED_TO_HEADER, Message};
 use crate::validation::preflight::{self, CREATED_AT, DROPPED_FOR_ROOM, Unsendable};
-use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_ATTRIBUTES, OUTBOX_ID};
+use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_ATTRIBUTES, OUTBOX_ID, is_trace_header};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::publisher::aws::entry";
@@ -41,6 +41,12 @@ impl Attribute {
 
     const fn size(&self) -> usize {
         self.name.len() + self.kind.len() + self.value.len()
+    }
+
+    /// Only the trace headers are recognized in any case.
+    fn is_among(&self, names: &[&str]) -> bool {
+        let is_trace = is_trace_header(&self.name);
+        names.iter().any(|name| self.name == *name || is_trace && self.name.eq_ignore_ascii_case(name))
     }
 }
 
@@ -103,7 +109,7 @@ fn with_link(mut attributes: Vec<Attribute>, link: String, has_created_at: bool,
     let mut displaceable = has_created_at.then_some(CREATED_AT).into_iter().chain(DROPPED_FOR_ROOM);
 
     loop {
-        let kept = attributes.iter().filter(|attribute| !displaced.contains(&attribute.name.as_str()));
+        let kept = attributes.iter().filter(|attribute| !attribute.is_among(&displaced));
         let (count, bytes) = kept.fold((1, link.size()), |(count, bytes), it| (count + 1, bytes + it.size()));
         if count <= MAX_ATTRIBUTES && bytes <= max_bytes {
             break;
@@ -116,7 +122,7 @@ fn with_link(mut attributes: Vec<Attribute>, link: String, has_created_at: bool,
         displaced.push(name);
     }
 
-    attributes.retain(|attribute| !displaced.contains(&attribute.name.as_str()));
+    attributes.retain(|attribute| !attribute.is_among(&displaced));
     attributes.push(link);
     attributes
 }
@@ -193,6 +199,12 @@ mod tests {
         assert_eq!(five, expected("a b c d e traceparent outbox-link", PLAIN_LINK));
         let six = sent(&message(&["a", "b", "c", "d", "e", "f", "traceparent", "tracestate"]), MAX_BYTES);
         assert_eq!(six, expected("a b c d e f outbox-link", PLAIN_LINK));
+    }
+
+    #[test]
+    fn a_trace_context_in_another_case_makes_room_too() {
+        let sent = sent(&message(&["a", "b", "c", "d", "e", "f", "TraceParent", "TraceState"]), MAX_BYTES);
+        assert_eq!(sent, expected("a b c d e f outbox-link", PLAIN_LINK));
     }
 
     #[test]

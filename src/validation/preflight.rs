@@ -66,7 +66,7 @@ pub(crate) fn check(message: &Message, limit: usize, of: &'static str) -> Result
     headers.retain(|(name, _)| name != LINK_HEADER);
     for dropped in DROPPED_FOR_ROOM {
         if headers.len() > MAX_HEADERS {
-            headers.retain(|(name, _)| name != dropped);
+            headers.retain(|(name, _)| !name.eq_ignore_ascii_case(dropped));
         }
     }
 
