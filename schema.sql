@@ -2743,6 +2743,7 @@ DECLARE
     is_ordered boolean := coalesce(ordered, true);
     due timestamptz := coalesce(available_at, now());
     parsed record;
+    excess record;
     error text;
     codes text;
     new_id bigint;
@@ -2752,10 +2753,13 @@ BEGIN
     parsed := outbox_parse(
         aggregate_type COLLATE "default", coalesce(key, CASE WHEN NOT is_ordered THEN 'no-key' END),
         event_type, payload, headers, '{}', is_ordered, is_text);
+    excess := outbox_excess(aggregate_type, event_type, parsed.payload, parsed.headers, is_ordered,
+                            current_setting('outbox.cause', true));
     error := 'InvalidContent: ' || coalesce(
         left(problem, 400) || '; correct it with `outbox replace` and --payload-file'
             || CASE WHEN key IS NULL AND is_ordered THEN ' and --set-aggregate-id' ELSE '' END,
-        parsed.problem);
+        parsed.problem,
+        excess.problem || '; correct it with `outbox replace` and ' || excess.options);
     IF error IS NOT NULL THEN
         codes := 'InvalidContent';
         parsed.payload := 'null'::jsonb;
@@ -2867,6 +2871,55 @@ BEGIN
                 jsonb_build_object('status', coalesce(was.status, 'purged')));
         RETURN NEXT given_id;
     END LOOP;
+END
+$function$;
+
+--- function outbox_excess(text, text, jsonb, jsonb, boolean, text)
+CREATE OR REPLACE FUNCTION outbox_excess(aggregate_type text, event_type text, payload jsonb, headers jsonb, needs_link boolean, handling text, OUT problem text, OUT options text)
+ RETURNS record
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+DECLARE
+    cause_name CONSTANT text :=
+        (nullif(handling, '')::jsonb ->> 'source') || (nullif(handling, '')::jsonb ->> 'id');
+    is_text CONSTANT boolean := headers ->> 'outbox:body' = 'text';
+    -- 67 bytes: the names and types of the outbox's three attributes, and an id of 16 digits.
+    size bigint := 67::bigint + octet_length(event_type) + octet_length(aggregate_type)
+        + octet_length(CASE WHEN is_text THEN payload #>> '{}' ELSE payload::text END);
+    most integer := 7;
+    own integer := 0;
+BEGIN
+    IF needs_link THEN
+        most := most - 1;
+        size := size + 512;
+    END IF;
+    IF cause_name IS NOT NULL THEN
+        most := most - 1;
+        -- An upper bound: percent-encoding can triple the name.
+        size := size + 128 + 3 * octet_length(cause_name);
+    END IF;
+
+    IF headers <> '{}' AND jsonb_typeof(headers) = 'object' THEN
+        SELECT count(*) FILTER (WHERE lower(h.name COLLATE "C") NOT IN ('traceparent', 'tracestate')),
+               size + coalesce(sum(octet_length(h.name) + length('String')
+                                   + octet_length(coalesce(h.value, 'null'))), 0)
+        INTO own, size
+        FROM jsonb_each_text(headers) AS h (name, value)
+        WHERE h.name <> 'outbox:body' AND (h.name <> 'outbox-cause' OR cause_name IS NULL);
+    END IF;
+
+    IF own > most THEN
+        problem := format('%s headers: SQS has room for %s, beside the outbox''s own attributes', own,
+                          CASE WHEN cause_name IS NULL THEN '6, or 7 in an unordered message'
+                               ELSE '5 in a handler, or 6 in an unordered message' END)
+                   || '; move the others into the payload';
+        options := '--remove-header or --headers-file';
+    ELSIF size > 1048576 THEN
+        problem := format('at least %s bytes with attributes: the SQS maximum is 1048576; '
+                          'store the payload elsewhere and send a reference', size);
+        options := '--payload-file';
+    END IF;
 END
 $function$;
 
@@ -3179,6 +3232,82 @@ CREATE OR REPLACE FUNCTION outbox_inbox_key()
 AS $function$
 BEGIN
     RETURN extract(epoch FROM pg_postmaster_start_time()) || '/' || pg_relation_filepath('outbox_watermark');
+END
+$function$;
+
+--- function outbox_invalid_part(text, text, text, jsonb, jsonb, boolean)
+CREATE OR REPLACE FUNCTION outbox_invalid_part(aggregate_type text, aggregate_id text, event_type text, payload jsonb, headers jsonb, ordered boolean)
+ RETURNS text
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+DECLARE
+    -- SQS allows the characters of XML 1.0.
+    no_character CONSTANT text := '[\u0001-\u0008\u000B\u000C\u000E-\u001F\uFFFE\uFFFF]';
+    longest CONSTANT integer := CASE WHEN ordered THEN 128 ELSE 108 END;
+    body text;
+    header record;
+BEGIN
+    IF aggregate_type = '' THEN RETURN 'aggregate_type is empty: provide a value'; END IF;
+    IF aggregate_id = '' THEN RETURN 'aggregate_id is empty: provide a value'; END IF;
+    IF event_type = '' THEN RETURN 'event_type is empty: provide a value'; END IF;
+    IF aggregate_id COLLATE "C" ~ '[^!-~]' THEN
+        RETURN format(
+            'aggregate_id contains ''%s'': SQS allows only ASCII letters, digits and punctuation',
+            substring(aggregate_id COLLATE "C" FROM '[^!-~]'));
+    END IF;
+    IF length(aggregate_id) > longest THEN
+        RETURN format(
+            'aggregate_id has %s characters: SQS requires a message group id of 1 to 128%s',
+            length(aggregate_id),
+            CASE WHEN NOT ordered THEN ', of which an unordered message needs 20 for its own id' END);
+    END IF;
+    IF headers ->> 'outbox:body' = 'text' THEN
+        IF jsonb_typeof(payload) <> 'string' THEN
+            RETURN 'a text body must be a JSON string: pass to_jsonb(body::text)';
+        END IF;
+        body := payload #>> '{}';
+        headers := headers - 'outbox:body';
+        IF body = '' THEN RETURN 'payload is empty: provide a value'; END IF;
+        IF body COLLATE "C" ~ no_character THEN
+            RETURN 'payload contains a control character, U+FFFE or U+FFFF: SQS does not allow it';
+        END IF;
+    ELSE
+        body := payload::text;
+        IF body COLLATE "C" ~ '[\uFFFE\uFFFF]' THEN
+            RETURN 'payload contains U+FFFE or U+FFFF: SQS does not allow this character';
+        END IF;
+    END IF;
+    IF event_type ~ no_character THEN
+        RETURN 'attribute "event-type" contains a character that SQS does not allow';
+    END IF;
+    IF aggregate_type ~ no_character THEN
+        RETURN 'attribute "aggregate-type" contains a character that SQS does not allow';
+    END IF;
+    IF headers <> '{}' THEN
+        IF jsonb_typeof(headers) <> 'object' THEN
+            RETURN 'headers must be a JSON object: write {"name": "value"}';
+        END IF;
+        FOR header IN
+            SELECT h.name, coalesce(h.value #>> '{}', 'null') AS value
+            FROM jsonb_each(headers) AS h (name, value)
+            ORDER BY h.name COLLATE "C"
+        LOOP
+            IF header.name !~ '^[A-Za-z0-9_.-]+$' OR length(header.name) > 256
+                OR header.name ~* '^(aws|amazon)\.' OR header.name ~ '^\.|\.$|\.\.'
+                OR header.name IN ('outbox-id', 'event-type', 'aggregate-type') THEN
+                RETURN format('header name "%s" is invalid in SQS, or reserved by the outbox',
+                              left(header.name, 64));
+            END IF;
+            IF header.value = '' THEN
+                RETURN format('attribute "%s" is empty: SQS requires at least 1 character', header.name);
+            END IF;
+            IF header.value ~ no_character THEN
+                RETURN format('attribute "%s" contains a character that SQS does not allow', header.name);
+            END IF;
+        END LOOP;
+    END IF;
+    RETURN NULL;
 END
 $function$;
 
@@ -3824,7 +3953,7 @@ BEGIN
         ELSE
             payload := raw_payload::jsonb;
         END IF;
-        problem := coalesce(problem, outbox_refusal(
+        problem := coalesce(problem, outbox_invalid_part(
             coalesce(aggregate_type, ''), coalesce(aggregate_id, ''), coalesce(event_type, ''),
             payload, headers, ordered));
     -- The server's own message can quote the input.
@@ -3841,7 +3970,7 @@ BEGIN
         WHEN problem ~ '^(attribute ")?aggregate.type[" ]' THEN '--set-aggregate-type'
         WHEN problem ~ '^(attribute ")?event.type[" ]' THEN '--set-event-type'
         WHEN problem ~ '^payload cannot' THEN '--payload-file, or --text to send it unchanged'
-        WHEN problem ~ '^(payload|at least)' THEN '--payload-file'
+        WHEN problem ~ '^payload' THEN '--payload-file'
         WHEN problem ~ '^headers' THEN '--headers-file'
         ELSE '--remove-header or --headers-file' END;
 END
@@ -4630,34 +4759,33 @@ DECLARE
         getdatabaseencoding())), 'hex'), 32);
     place CONSTANT integer := coalesce((cause ->> key)::integer, 0) + 1;
     name text := (cause ->> 'source') || '/' || (cause ->> 'id');
-    marked jsonb;
-    has_room boolean;
+    problem text;
 BEGIN
     -- A test can store an inbox's next message in the transaction that applied the last one.
     IF name IS NULL OR NEW.headers ? 'outbox:source' THEN
         RETURN NEW;
     END IF;
+
+    -- Without the header, a replay would be applied twice (P11). A plain INSERT has no other check.
+    -- A gate of outbox_enqueue_or_gate is checked when it is replaced.
+    problem := (outbox_excess(NEW.aggregate_type, NEW.event_type, NEW.payload, NEW.headers, NEW.ordered,
+                              current_setting('outbox.cause'))).problem;
+    IF problem IS NOT NULL AND NEW.status <> 'dead' THEN
+        RAISE EXCEPTION '%', problem USING ERRCODE = 'check_violation';
+    END IF;
+
     -- The rollback of a savepoint also takes this count back.
     PERFORM set_config('outbox.cause', (cause || jsonb_build_object(key, place))::text, true);
     IF name COLLATE "C" !~ '^[A-Za-z0-9_.:-]+/[A-Za-z0-9_.:-]+$' THEN
         name := outbox_percent_encode(cause ->> 'source', '/;\') || '/'
                 || outbox_percent_encode(cause ->> 'id', '/;\');
     END IF;
-    marked := outbox_with_cause(NEW.headers, concat_ws(';', name, key, place, cause ->> 'handling', NEW.id));
-    -- An upper bound of the size that SQS counts, against its maximum of 1 MiB.
-    has_room := marked <> NEW.headers AND 128 + octet_length(marked::text)
-        + octet_length(NEW.aggregate_type) + octet_length(NEW.event_type)
-        + octet_length(CASE WHEN NEW.headers ->> 'outbox:body' = 'text' THEN NEW.payload #>> '{}'
-                            ELSE NEW.payload::text END) <= 1048576;
-    IF has_room THEN
-        NEW.headers := marked;
-    ELSIF NOT has_room THEN
-        RAISE WARNING 'message % has no room for the header outbox-cause, so consumers would apply '
-            'it again after a restore: use at most 6 headers, and less than 1 MiB', NEW.id;
-    END IF;
+    NEW.headers := outbox_with_cause(
+        NEW.headers, concat_ws(';', name, key, place, cause ->> 'handling', NEW.id));
+
     -- A test cleaner may have restarted the ids without emptying this table.
     INSERT INTO outbox_cause (message_id, has_header, source, producer_id)
-    VALUES (NEW.id, has_room IS TRUE, cause ->> 'source', cause ->> 'id')
+    VALUES (NEW.id, coalesce(NEW.headers ? 'outbox-cause', false), cause ->> 'source', cause ->> 'id')
     ON CONFLICT (message_id) DO UPDATE
     SET has_header = excluded.has_header, source = excluded.source, producer_id = excluded.producer_id;
     RETURN NEW;
@@ -4859,87 +4987,13 @@ $function$;
 CREATE OR REPLACE FUNCTION outbox_refusal(aggregate_type text, aggregate_id text, event_type text, payload jsonb, headers jsonb, ordered boolean)
  RETURNS text
  LANGUAGE plpgsql
- IMMUTABLE
+ STABLE
 AS $function$
-DECLARE
-    -- SQS allows the characters of XML 1.0.
-    no_character CONSTANT text := '[\u0001-\u0008\u000B\u000C\u000E-\u001F\uFFFE\uFFFF]';
-    longest CONSTANT integer := CASE WHEN ordered THEN 128 ELSE 108 END;
-    body text;
-    size bigint;
-    header record;
 BEGIN
-    IF aggregate_type = '' THEN RETURN 'aggregate_type is empty: provide a value'; END IF;
-    IF aggregate_id = '' THEN RETURN 'aggregate_id is empty: provide a value'; END IF;
-    IF event_type = '' THEN RETURN 'event_type is empty: provide a value'; END IF;
-    IF aggregate_id COLLATE "C" ~ '[^!-~]' THEN
-        RETURN format(
-            'aggregate_id contains ''%s'': SQS allows only ASCII letters, digits and punctuation',
-            substring(aggregate_id COLLATE "C" FROM '[^!-~]'));
-    END IF;
-    IF length(aggregate_id) > longest THEN
-        RETURN format(
-            'aggregate_id has %s characters: SQS requires a message group id of 1 to 128%s',
-            length(aggregate_id),
-            CASE WHEN NOT ordered THEN ', of which an unordered message needs 20 for its own id' END);
-    END IF;
-    IF headers ->> 'outbox:body' = 'text' THEN
-        IF jsonb_typeof(payload) <> 'string' THEN
-            RETURN 'a text body must be a JSON string: pass to_jsonb(body::text)';
-        END IF;
-        body := payload #>> '{}';
-        headers := headers - 'outbox:body';
-        IF body = '' THEN RETURN 'payload is empty: provide a value'; END IF;
-        IF body COLLATE "C" ~ no_character THEN
-            RETURN 'payload contains a control character, U+FFFE or U+FFFF: SQS does not allow it';
-        END IF;
-    ELSE
-        body := payload::text;
-        IF body COLLATE "C" ~ '[\uFFFE\uFFFF]' THEN
-            RETURN 'payload contains U+FFFE or U+FFFF: SQS does not allow this character';
-        END IF;
-    END IF;
-    IF event_type ~ no_character THEN
-        RETURN 'attribute "event-type" contains a character that SQS does not allow';
-    END IF;
-    IF aggregate_type ~ no_character THEN
-        RETURN 'attribute "aggregate-type" contains a character that SQS does not allow';
-    END IF;
-    -- 67 bytes: the names and types of the outbox's three attributes, and an id of 16 digits.
-    size := 67::bigint + octet_length(body) + octet_length(event_type) + octet_length(aggregate_type);
-    IF headers <> '{}' THEN
-        IF jsonb_typeof(headers) <> 'object' THEN
-            RETURN 'headers must be a JSON object: write {"name": "value"}';
-        END IF;
-        IF (SELECT count(*) > 7 FROM jsonb_object_keys(headers)) THEN
-            RETURN format('%s headers: SQS allows 10 attributes, and the outbox uses 3',
-                          (SELECT count(*) FROM jsonb_object_keys(headers)));
-        END IF;
-        FOR header IN
-            SELECT h.name, coalesce(h.value #>> '{}', 'null') AS value
-            FROM jsonb_each(headers) AS h (name, value)
-            ORDER BY h.name COLLATE "C"
-        LOOP
-            size := size + octet_length(header.name) + length('String') + octet_length(header.value);
-            IF header.name !~ '^[A-Za-z0-9_.-]+$' OR length(header.name) > 256
-                OR header.name ~* '^(aws|amazon)\.' OR header.name ~ '^\.|\.$|\.\.'
-                OR header.name IN ('outbox-id', 'event-type', 'aggregate-type') THEN
-                RETURN format('header name "%s" is invalid in SQS, or reserved by the outbox',
-                              left(header.name, 64));
-            END IF;
-            IF header.value = '' THEN
-                RETURN format('attribute "%s" is empty: SQS requires at least 1 character', header.name);
-            END IF;
-            IF header.value ~ no_character THEN
-                RETURN format('attribute "%s" contains a character that SQS does not allow', header.name);
-            END IF;
-        END LOOP;
-    END IF;
-    IF size > 1048576 THEN
-        RETURN format('at least %s bytes with attributes: the SQS maximum is 1048576; '
-                      'store the payload elsewhere and send a reference', size);
-    END IF;
-    RETURN NULL;
+    RETURN coalesce(
+        outbox_invalid_part(aggregate_type, aggregate_id, event_type, payload, headers, ordered),
+        (outbox_excess(aggregate_type, event_type, payload, headers, ordered,
+                       current_setting('outbox.cause', true))).problem);
 END
 $function$;
 
@@ -5420,6 +5474,8 @@ DECLARE
                                 THEN message.headers ->> 'outbox-cause' END;
     fields jsonb;
     parsed record;
+    needs_link boolean;
+    excess record;
 BEGIN
     -- A received message: the limits of SQS do not apply, and outbox_inbox restores its identity.
     IF message.headers ?& '{outbox:source,outbox:id}' THEN
@@ -5440,6 +5496,9 @@ BEGIN
             THEN 'it would exceed 4 MiB as JSON: provide a smaller payload' END;
         RETURN;
     END IF;
+    -- A stored message that has no room for the link need not make room for it.
+    needs_link := (outbox_excess(message.aggregate_type, message.event_type, message.payload,
+                                 message.headers, true, NULL)).problem IS NULL;
     IF message.headers ->> 'outbox:body' <> 'text' THEN
         SELECT r.original_payload, r.original_headers, r.original_fields
         INTO body, raw_headers, fields
@@ -5478,9 +5537,12 @@ BEGIN
         ARRAY(SELECT jsonb_array_elements_text(changes -> 'without_headers')), true,
         is_text OR (changes ->> 'is_text')::boolean);
     message.payload := parsed.payload;
-    message.headers := outbox_with_cause(parsed.headers, cause);
+    message.headers := parsed.headers || jsonb_strip_nulls(jsonb_build_object('outbox-cause', cause));
     stored := message;
-    problem := parsed.problem;
+    excess := outbox_excess(message.aggregate_type, message.event_type, message.payload,
+                            message.headers, message.ordered AND needs_link, NULL);
+    problem := coalesce(parsed.problem,
+                        excess.problem || '; correct it with `outbox replace` and ' || excess.options);
 END
 $function$;
 
@@ -5677,10 +5739,11 @@ BEGIN
         -- A copy needs room for one more header. The limits of SQS do not apply to a handler.
         WHEN m.size_bytes > 4194000 THEN 'unsendable'
         WHEN m.headers ? 'outbox:id' OR starts_with(m.queue, 'webhook:') THEN NULL
+        -- Checked as unordered: a copy without room for the link is sent without it.
         WHEN outbox_refusal(m.aggregate_type, 'any', m.event_type, m.payload,
                             m.headers - 'outbox-cause'
                                 || jsonb_build_object('outbox-original-id', m.id::text),
-                            true) IS NOT NULL THEN 'unsendable' END;
+                            false) IS NOT NULL THEN 'unsendable' END;
 END
 $function$;
 
@@ -6430,7 +6493,9 @@ BEGIN
         THEN 'a binary body cannot be returned as text: use the format cloudevents'
         WHEN secret IS NOT NULL AND (encoded ~ '^[A-Za-z0-9+/]+$' AND length(encoded) % 4 <> 1) IS NOT TRUE
         THEN 'the secret is malformed: pass the one of the handler, whsec_ followed by Base64'
-        ELSE outbox_refusal(aggregate_type, aggregate_id, event_type, payload, message_headers, true) END;
+        ELSE coalesce(
+            outbox_invalid_part(aggregate_type, aggregate_id, event_type, payload, message_headers, true),
+            (outbox_excess(aggregate_type, event_type, payload, message_headers, false, NULL)).problem) END;
     IF problem IS NOT NULL THEN
         RAISE EXCEPTION '%', problem USING ERRCODE = 'invalid_parameter_value';
     END IF;
@@ -6744,7 +6809,8 @@ BEGIN
         RETURN headers;
     ELSIF headers <> '{}' THEN
         IF (SELECT count(*) >= 7 FROM jsonb_object_keys(headers - 'outbox-cause') AS h (name)
-            WHERE NOT starts_with(h.name, 'outbox:'))
+            WHERE NOT starts_with(h.name, 'outbox:')
+              AND lower(h.name COLLATE "C") NOT IN ('traceparent', 'tracestate'))
         THEN
             RETURN headers;
         END IF;
@@ -7081,6 +7147,9 @@ GRANT EXECUTE ON FUNCTION outbox_enqueue_text(text, text, text, text, text, time
 --- revoke EXECUTE on outbox_erase(bigint[], text, text)
 REVOKE EXECUTE ON FUNCTION outbox_erase(bigint[], text, text) FROM PUBLIC;
 
+--- grant EXECUTE on outbox_excess(text, text, jsonb, jsonb, boolean, text)
+GRANT EXECUTE ON FUNCTION outbox_excess(text, text, jsonb, jsonb, boolean, text) TO PUBLIC;
+
 --- revoke EXECUTE on outbox_exclude(text, text[], bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_exclude(text, text[], bigint[]) FROM PUBLIC;
 
@@ -7122,6 +7191,9 @@ GRANT EXECUTE ON FUNCTION outbox_inbox_is_held(text) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_inbox_key()
 REVOKE EXECUTE ON FUNCTION outbox_inbox_key() FROM PUBLIC;
+
+--- grant EXECUTE on outbox_invalid_part(text, text, text, jsonb, jsonb, boolean)
+GRANT EXECUTE ON FUNCTION outbox_invalid_part(text, text, text, jsonb, jsonb, boolean) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_is_behind_move(outbox_incoming)
 REVOKE EXECUTE ON FUNCTION outbox_is_behind_move(outbox_incoming) FROM PUBLIC;

@@ -162,7 +162,7 @@ BEGIN
         (50, 'schedules', '03bf5900308bc58413bc43ae83581a262ab976413426b0998bd53823f128408e0b879b7c9aae5db627ac4a37025390e5'),
         (51, 'public functions', '5a56c3f7d2e38023f339ca1bcf0f52787fc8aceff3ede2482ff39d6165be3e5f38c2353a408e3a044f8798745b7a3bdb'),
         (52, 'reorder', '328a978c275ec8191f9e823bb0d0bc177ee6b5bfff78ff4a1ddec42dc67cfb681da3c407ab53826d8925cc66d4a3d204'),
-        (53, 'predecessors', '583615347c04316fcd757d3fb065a8b96f46933acfc65a593ad852c8b3a9c5f4a89b4b67ff3653c8e623470c8e2b8805')
+        (53, 'predecessors', 'ba949ba62b498a7ce407e96e8845d71ca0ed5566e8c15ce05c1b4ee848859c7ca30469da8c4a146939f8f6be6afed783')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -13376,9 +13376,89 @@ END
 $$;
 $outbox_sql$),
 
-(53, 'predecessors', '583615347c04316fcd757d3fb065a8b96f46933acfc65a593ad852c8b3a9c5f4a89b4b67ff3653c8e623470c8e2b8805',
+(53, 'predecessors', 'ba949ba62b498a7ce407e96e8845d71ca0ed5566e8c15ce05c1b4ee848859c7ca30469da8c4a146939f8f6be6afed783',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 53;',
 $outbox_sql$-- Lets an inbox wait for the predecessor that a message names. It rewrites no table.
+
+-- The link to the predecessor takes an attribute and 512 bytes of each ordered message, and a handler's
+-- message is now refused if it has no room for outbox-cause. This block stops the upgrade while a
+-- producer would fail for that. It changes nothing, and works on every released schema, so
+-- `outbox migrate` also runs it before the earlier migrations.
+DO $producers_fit$
+DECLARE
+    fixed_after bigint := 0;
+    lacking_cause bigint[] := '{}';
+    event_types text;
+BEGIN
+    IF EXISTS (SELECT FROM pg_trigger AS t WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox') THEN
+        RETURN;
+    END IF;
+    IF to_regclass('outbox_fixed_producers') IS NOT NULL THEN
+        SELECT coalesce(max(f.id), 0) INTO fixed_after FROM outbox_fixed_producers AS f;
+    END IF;
+    IF to_regclass('outbox_cause') IS NOT NULL THEN
+        lacking_cause := ARRAY(
+            SELECT c.message_id
+            FROM (SELECT * FROM outbox_cause ORDER BY message_id DESC LIMIT 100000) AS c
+            WHERE NOT c.has_header);
+    END IF;
+
+    -- Producers may be waiting for this transaction, so it reads 100,000 rows and 100 payloads at most.
+    WITH recent AS MATERIALIZED (
+        SELECT o.id, o.event_type, o.headers, o.ordered,
+               67 + octet_length(o.aggregate_type) + octet_length(o.event_type) AS fixed_bytes, o.size_bytes,
+               o.id IN (SELECT unnest(lacking_cause)) AS lacks_cause
+        FROM (SELECT * FROM outbox WHERE id > fixed_after ORDER BY id DESC LIMIT 100000) AS o
+        WHERE o.created_at > now() - interval '7 days'
+          AND NOT o.headers ? 'outbox-original-id'
+    ), crowded AS (
+        SELECT r.event_type
+        FROM recent AS r
+        CROSS JOIN LATERAL (
+            SELECT count(*) AS own FROM jsonb_object_keys(r.headers) AS h (name)
+            WHERE lower(h.name COLLATE "C") NOT IN ('outbox:body', 'traceparent', 'tracestate')) AS counted
+        -- A message with more than seven came by a plain INSERT, which only a handler is refused.
+        WHERE r.headers <> '{}'
+          AND CASE WHEN r.lacks_cause THEN counted.own + 1 + r.ordered::integer > 7
+                   ELSE r.ordered AND counted.own = 7 END
+    ), large AS (
+        SELECT r.event_type
+        FROM (SELECT * FROM recent WHERE size_bytes + fixed_bytes > 1040000 ORDER BY id DESC LIMIT 100) AS r
+        CROSS JOIN LATERAL (
+            SELECT r.fixed_bytes
+                   + octet_length(CASE WHEN o.headers ->> 'outbox:body' = 'text' THEN o.payload #>> '{}'
+                                       ELSE o.payload::text END)
+                   + (SELECT coalesce(sum(octet_length(h.key) + 6 + octet_length(coalesce(h.value, 'null'))), 0)
+                      FROM jsonb_each_text(o.headers - 'outbox:body') AS h) AS bytes
+            FROM outbox AS o WHERE o.id = r.id OFFSET 0) AS counted
+        WHERE CASE WHEN r.lacks_cause THEN counted.bytes + 512 > 1048576
+                   ELSE r.ordered AND counted.bytes BETWEEN 1048576 - 511 AND 1048576 END
+    )
+    SELECT string_agg(named.event_type, ', ' ORDER BY named.event_type) INTO event_types
+    FROM (SELECT DISTINCT left(exceeding.event_type, 100) COLLATE "C" AS event_type
+          FROM (TABLE crowded UNION ALL TABLE large) AS exceeding
+          ORDER BY 1 LIMIT 50) AS named;
+
+    IF event_types IS NOT NULL THEN
+        RAISE EXCEPTION USING ERRCODE = 'object_not_in_prerequisite_state', MESSAGE = format(
+            'after this upgrade, the producers of these event types could no longer enqueue them: %s. An ordered '
+            'message may have 6 headers beside traceparent and tracestate, or 5 in a handler, and needs 512 '
+            'free bytes below 1 MiB. Deploy producers that keep to this. Then run this as the owner of the '
+            'outbox, so that their earlier messages no longer count, and migrate again: '
+            'DROP TABLE IF EXISTS %2$s.outbox_fixed_producers; '
+            'CREATE TABLE %2$s.outbox_fixed_producers AS SELECT max(id) AS id FROM %2$s.outbox;',
+            event_types, (SELECT relnamespace::regnamespace FROM pg_class WHERE oid = 'outbox'::regclass));
+    END IF;
+END
+$producers_fit$;
+
+DO $$
+BEGIN
+    IF to_regclass('outbox_fixed_producers') IS NOT NULL THEN
+        DROP TABLE outbox_fixed_producers;
+    END IF;
+END
+$$;
 
 CREATE TABLE outbox_absent (
     aggregate_id text COLLATE "C" NOT NULL,
@@ -13480,6 +13560,80 @@ $$;
 
 COMMENT ON FUNCTION outbox_apply_moved IS
     'Internal: the id of the message that has kept this key since it was moved, or NULL';
+
+-- The header is SOURCE/ID;KEY;PLACE;HANDLING;OWN_ID.
+--   SOURCE/ID  the cause, percent-encoded
+--   KEY        the same for all messages of one type that any handling of this cause enqueues
+--   PLACE      counts them within the handling, from 1
+--   HANDLING   differs each time that the cause is handled
+--   OWN_ID     the message's id, so that a header that was copied to another message means nothing
+-- It is stored, so that every version of the dispatcher sends the same attributes.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_record_cause() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    cause CONSTANT jsonb := current_setting('outbox.cause');
+    key CONSTANT text := left(encode(sha256(convert_to(
+        jsonb_build_array(cause -> 'identity', NEW.aggregate_type, NEW.event_type)::text,
+        getdatabaseencoding())), 'hex'), 32);
+    place CONSTANT integer := coalesce((cause ->> key)::integer, 0) + 1;
+    name text := (cause ->> 'source') || '/' || (cause ->> 'id');
+    problem text;
+BEGIN
+    -- A test can store an inbox's next message in the transaction that applied the last one.
+    IF name IS NULL OR NEW.headers ? 'outbox:source' THEN
+        RETURN NEW;
+    END IF;
+
+    -- Without the header, a replay would be applied twice (P11). A plain INSERT has no other check.
+    -- A gate of outbox_enqueue_or_gate is checked when it is replaced.
+    problem := (outbox_excess(NEW.aggregate_type, NEW.event_type, NEW.payload, NEW.headers, NEW.ordered,
+                              current_setting('outbox.cause'))).problem;
+    IF problem IS NOT NULL AND NEW.status <> 'dead' THEN
+        RAISE EXCEPTION '%', problem USING ERRCODE = 'check_violation';
+    END IF;
+
+    -- The rollback of a savepoint also takes this count back.
+    PERFORM set_config('outbox.cause', (cause || jsonb_build_object(key, place))::text, true);
+    IF name COLLATE "C" !~ '^[A-Za-z0-9_.:-]+/[A-Za-z0-9_.:-]+$' THEN
+        name := outbox_percent_encode(cause ->> 'source', '/;\') || '/'
+                || outbox_percent_encode(cause ->> 'id', '/;\');
+    END IF;
+    NEW.headers := outbox_with_cause(
+        NEW.headers, concat_ws(';', name, key, place, cause ->> 'handling', NEW.id));
+
+    -- A test cleaner may have restarted the ids without emptying this table.
+    INSERT INTO outbox_cause (message_id, has_header, source, producer_id)
+    VALUES (NEW.id, coalesce(NEW.headers ? 'outbox-cause', false), cause ->> 'source', cause ->> 'id')
+    ON CONFLICT (message_id) DO UPDATE
+    SET has_header = excluded.has_header, source = excluded.source, producer_id = excluded.producer_id;
+    RETURN NEW;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_record_cause IS
+    'The function of the trigger outbox_record_cause';
+
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_with_cause(headers jsonb, cause text) RETURNS jsonb
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF cause IS NULL OR jsonb_typeof(headers) IS DISTINCT FROM 'object' THEN
+        RETURN headers;
+    ELSIF headers <> '{}' THEN
+        IF (SELECT count(*) >= 7 FROM jsonb_object_keys(headers - 'outbox-cause') AS h (name)
+            WHERE NOT starts_with(h.name, 'outbox:')
+              AND lower(h.name COLLATE "C") NOT IN ('traceparent', 'tracestate'))
+        THEN
+            RETURN headers;
+        END IF;
+    END IF;
+    RETURN headers || jsonb_build_object('outbox-cause', cause);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_with_cause IS
+    'Internal: sets the header outbox-cause, unless there are 7 others beside the trace';
 
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_classify_by_id(message outbox_incoming) RETURNS outbox_verdict
@@ -13729,6 +13883,301 @@ BEGIN
         END IF;
     END IF;
     RETURN NULL;
+END
+$$;
+
+-- Execute: producer
+CREATE OR REPLACE FUNCTION outbox_enqueue_or_gate(
+    aggregate_type text, aggregate_id text, event_type text, payload text, headers text,
+    available_at timestamptz, ordered boolean, is_text boolean, problem text DEFAULT NULL)
+RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    -- Arguments inherit the collation of the caller's columns, which may not support patterns.
+    key text COLLATE "default" := nullif(aggregate_id COLLATE "C", '');
+    is_ordered boolean := coalesce(ordered, true);
+    due timestamptz := coalesce(available_at, now());
+    parsed record;
+    excess record;
+    error text;
+    codes text;
+    new_id bigint;
+    application name;
+    setting text;
+BEGIN
+    parsed := outbox_parse(
+        aggregate_type COLLATE "default", coalesce(key, CASE WHEN NOT is_ordered THEN 'no-key' END),
+        event_type, payload, headers, '{}', is_ordered, is_text);
+    excess := outbox_excess(aggregate_type, event_type, parsed.payload, parsed.headers, is_ordered,
+                            current_setting('outbox.cause', true));
+    error := 'InvalidContent: ' || coalesce(
+        left(problem, 400) || '; correct it with `outbox replace` and --payload-file'
+            || CASE WHEN key IS NULL AND is_ordered THEN ' and --set-aggregate-id' ELSE '' END,
+        parsed.problem,
+        excess.problem || '; correct it with `outbox replace` and ' || excess.options);
+    IF error IS NOT NULL THEN
+        codes := 'InvalidContent';
+        parsed.payload := 'null'::jsonb;
+        parsed.headers := '{"outbox:body": "invalid"}'::jsonb;
+    END IF;
+    IF due < '0001-01-01 00:00:00+00' OR due >= '10000-01-01 00:00:00+00' THEN
+        due := now();
+        codes := concat_ws(',', codes, 'InvalidTime');
+        error := concat_ws('. ', error, 'InvalidTime: available_at is outside the years 1 to 9999: '
+                                        '`outbox retry` or `replace` sends the message now');
+    END IF;
+
+    IF key IS NULL THEN
+        -- The trigger outbox_unordered appends the id.
+        key := 'no-key';
+        is_ordered := false;
+    ELSIF length(key) > 256 THEN
+        -- Fits an index entry, stays invalid, and keeps equal keys in one aggregate.
+        key := left(key, 128) || '...' || md5(key);
+    END IF;
+    IF is_ordered THEN
+        application := current_setting('application_name');
+        setting := set_config('application_name',
+            ('guard: ' || key || ' | ' || application::text)::name, true);
+        IF current_setting('lock_timeout') = '0' THEN
+            INSERT INTO outbox_guard (aggregate_id) VALUES (key)
+            ON CONFLICT ON CONSTRAINT outbox_guard_pkey
+            DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+        ELSE
+            PERFORM outbox_guard_in_time(key);
+        END IF;
+        setting := set_config('application_name', application, true);
+    END IF;
+
+    IF error IS NULL THEN
+        INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers,
+                            available_at, ordered)
+        VALUES (aggregate_type, key, event_type, parsed.payload, parsed.headers, due, is_ordered)
+        RETURNING id INTO new_id;
+        RETURN new_id;
+    END IF;
+
+    -- newest_at_death is 0: nothing can have overtaken a message that was never pending.
+    INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, available_at,
+                        ordered, status, last_error, error_code, died_at, newest_at_death)
+    VALUES (coalesce(nullif(left(aggregate_type, 1048576), ''), '(missing)'), key,
+            coalesce(nullif(left(event_type, 1048576), ''), '(missing)'),
+            parsed.payload, parsed.headers, due, is_ordered, 'dead', error, codes, now(), 0)
+    RETURNING id INTO new_id;
+    INSERT INTO outbox_replaced (message_id, audit_id, original_payload, original_headers,
+                                 original_fields)
+    VALUES (new_id, 0, payload, headers, jsonb_build_object(
+        'aggregate_type', left(aggregate_type, 1048576), 'aggregate_id', left(aggregate_id, 1048576),
+        'event_type', left(event_type, 1048576), 'available_at', available_at,
+        'ordered', coalesce(ordered, true), 'is_text', coalesce(is_text, false),
+        'problem', left(problem, 1000)));
+    RETURN new_id;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_enqueue_or_gate IS
+    'Like outbox_enqueue, but a message that cannot be sent becomes a gate instead of an error';
+
+-- This function says whether a message has too many headers or bytes, and which options of
+-- `outbox replace` correct that. It counts as src/validation does.
+--
+-- Of SQS's ten attributes, three are always the outbox's. The link to the predecessor takes another,
+-- and so does outbox-cause in a handler. `handling` is the setting outbox.cause, if that header is
+-- still to be added. Trace headers do not count, since the dispatcher drops them to make room.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_excess(
+    aggregate_type text, event_type text, payload jsonb, headers jsonb, needs_link boolean,
+    handling text, OUT problem text, OUT options text)
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    cause_name CONSTANT text :=
+        (nullif(handling, '')::jsonb ->> 'source') || (nullif(handling, '')::jsonb ->> 'id');
+    is_text CONSTANT boolean := headers ->> 'outbox:body' = 'text';
+    -- 67 bytes: the names and types of the outbox's three attributes, and an id of 16 digits.
+    size bigint := 67::bigint + octet_length(event_type) + octet_length(aggregate_type)
+        + octet_length(CASE WHEN is_text THEN payload #>> '{}' ELSE payload::text END);
+    most integer := 7;
+    own integer := 0;
+BEGIN
+    IF needs_link THEN
+        most := most - 1;
+        size := size + 512;
+    END IF;
+    IF cause_name IS NOT NULL THEN
+        most := most - 1;
+        -- An upper bound: percent-encoding can triple the name.
+        size := size + 128 + 3 * octet_length(cause_name);
+    END IF;
+
+    IF headers <> '{}' AND jsonb_typeof(headers) = 'object' THEN
+        SELECT count(*) FILTER (WHERE lower(h.name COLLATE "C") NOT IN ('traceparent', 'tracestate')),
+               size + coalesce(sum(octet_length(h.name) + length('String')
+                                   + octet_length(coalesce(h.value, 'null'))), 0)
+        INTO own, size
+        FROM jsonb_each_text(headers) AS h (name, value)
+        WHERE h.name <> 'outbox:body' AND (h.name <> 'outbox-cause' OR cause_name IS NULL);
+    END IF;
+
+    IF own > most THEN
+        problem := format('%s headers: SQS has room for %s, beside the outbox''s own attributes', own,
+                          CASE WHEN cause_name IS NULL THEN '6, or 7 in an unordered message'
+                               ELSE '5 in a handler, or 6 in an unordered message' END)
+                   || '; move the others into the payload';
+        options := '--remove-header or --headers-file';
+    ELSIF size > 1048576 THEN
+        problem := format('at least %s bytes with attributes: the SQS maximum is 1048576; '
+                          'store the payload elsewhere and send a reference', size);
+        options := '--payload-file';
+    END IF;
+END
+$$;
+
+-- This function says which name, value or character of a message SQS would refuse.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_invalid_part(
+    aggregate_type text, aggregate_id text, event_type text, payload jsonb, headers jsonb,
+    ordered boolean)
+RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    -- SQS allows the characters of XML 1.0.
+    no_character CONSTANT text := '[\u0001-\u0008\u000B\u000C\u000E-\u001F\uFFFE\uFFFF]';
+    longest CONSTANT integer := CASE WHEN ordered THEN 128 ELSE 108 END;
+    body text;
+    header record;
+BEGIN
+    IF aggregate_type = '' THEN RETURN 'aggregate_type is empty: provide a value'; END IF;
+    IF aggregate_id = '' THEN RETURN 'aggregate_id is empty: provide a value'; END IF;
+    IF event_type = '' THEN RETURN 'event_type is empty: provide a value'; END IF;
+    IF aggregate_id COLLATE "C" ~ '[^!-~]' THEN
+        RETURN format(
+            'aggregate_id contains ''%s'': SQS allows only ASCII letters, digits and punctuation',
+            substring(aggregate_id COLLATE "C" FROM '[^!-~]'));
+    END IF;
+    IF length(aggregate_id) > longest THEN
+        RETURN format(
+            'aggregate_id has %s characters: SQS requires a message group id of 1 to 128%s',
+            length(aggregate_id),
+            CASE WHEN NOT ordered THEN ', of which an unordered message needs 20 for its own id' END);
+    END IF;
+    IF headers ->> 'outbox:body' = 'text' THEN
+        IF jsonb_typeof(payload) <> 'string' THEN
+            RETURN 'a text body must be a JSON string: pass to_jsonb(body::text)';
+        END IF;
+        body := payload #>> '{}';
+        headers := headers - 'outbox:body';
+        IF body = '' THEN RETURN 'payload is empty: provide a value'; END IF;
+        IF body COLLATE "C" ~ no_character THEN
+            RETURN 'payload contains a control character, U+FFFE or U+FFFF: SQS does not allow it';
+        END IF;
+    ELSE
+        body := payload::text;
+        IF body COLLATE "C" ~ '[\uFFFE\uFFFF]' THEN
+            RETURN 'payload contains U+FFFE or U+FFFF: SQS does not allow this character';
+        END IF;
+    END IF;
+    IF event_type ~ no_character THEN
+        RETURN 'attribute "event-type" contains a character that SQS does not allow';
+    END IF;
+    IF aggregate_type ~ no_character THEN
+        RETURN 'attribute "aggregate-type" contains a character that SQS does not allow';
+    END IF;
+    IF headers <> '{}' THEN
+        IF jsonb_typeof(headers) <> 'object' THEN
+            RETURN 'headers must be a JSON object: write {"name": "value"}';
+        END IF;
+        FOR header IN
+            SELECT h.name, coalesce(h.value #>> '{}', 'null') AS value
+            FROM jsonb_each(headers) AS h (name, value)
+            ORDER BY h.name COLLATE "C"
+        LOOP
+            IF header.name !~ '^[A-Za-z0-9_.-]+$' OR length(header.name) > 256
+                OR header.name ~* '^(aws|amazon)\.' OR header.name ~ '^\.|\.$|\.\.'
+                OR header.name IN ('outbox-id', 'event-type', 'aggregate-type') THEN
+                RETURN format('header name "%s" is invalid in SQS, or reserved by the outbox',
+                              left(header.name, 64));
+            END IF;
+            IF header.value = '' THEN
+                RETURN format('attribute "%s" is empty: SQS requires at least 1 character', header.name);
+            END IF;
+            IF header.value ~ no_character THEN
+                RETURN format('attribute "%s" contains a character that SQS does not allow', header.name);
+            END IF;
+        END LOOP;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+-- This function writes nothing, so its EXCEPTION block is never assigned a subtransaction id.
+-- Its callers check the limits, with outbox_excess.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_parse(
+    aggregate_type text, aggregate_id text, event_type text, raw_payload text, raw_headers text,
+    without_headers text[], ordered boolean, is_text boolean,
+    OUT payload jsonb, OUT headers jsonb, OUT problem text)
+LANGUAGE plpgsql STABLE
+SET search_path FROM CURRENT AS $$
+DECLARE
+    part text := 'headers';
+BEGIN
+    BEGIN
+        headers := coalesce(nullif(nullif(raw_headers, '')::jsonb, 'null'), '{}');
+        IF jsonb_typeof(headers) = 'object' THEN
+            headers := headers - without_headers;
+        END IF;
+        part := 'payload';
+        IF headers ? 'outbox:body' THEN
+            problem := 'header name "outbox:body" is reserved by the outbox';
+        ELSIF coalesce(raw_payload, '') = '' THEN
+            problem := 'payload is empty: provide a value';
+        ELSIF octet_length(raw_payload) > 16777216 THEN
+            problem := 'payload is over 16 MiB: the SQS maximum is 1 MiB';
+        ELSIF is_text THEN
+            payload := to_jsonb(raw_payload);
+            headers := headers || '{"outbox:body": "text"}';
+        ELSE
+            payload := raw_payload::jsonb;
+        END IF;
+        problem := coalesce(problem, outbox_invalid_part(
+            coalesce(aggregate_type, ''), coalesce(aggregate_id, ''), coalesce(event_type, ''),
+            payload, headers, ordered));
+    -- The server's own message can quote the input.
+    EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+        problem := part || ' cannot be stored as JSON: ' || CASE
+            WHEN SQLSTATE = '54001' THEN 'nested too deeply'
+            WHEN SQLSTATE LIKE '54%' THEN 'too large'
+            WHEN SQLSTATE = '22003' THEN 'a number is out of range'
+            WHEN SQLSTATE = '22P02' THEN 'invalid syntax, or an unpaired UTF-16 surrogate'
+            ELSE 'an escape such as \u0000 is not supported' END;
+    END;
+    problem := problem || '; correct it with `outbox replace` and ' || CASE
+        WHEN problem ~ '^aggregate_id' THEN '--set-aggregate-id'
+        WHEN problem ~ '^(attribute ")?aggregate.type[" ]' THEN '--set-aggregate-type'
+        WHEN problem ~ '^(attribute ")?event.type[" ]' THEN '--set-event-type'
+        WHEN problem ~ '^payload cannot' THEN '--payload-file, or --text to send it unchanged'
+        WHEN problem ~ '^payload' THEN '--payload-file'
+        WHEN problem ~ '^headers' THEN '--headers-file'
+        ELSE '--remove-header or --headers-file' END;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_parse IS
+    'Internal: the payload and headers to store, or the problem with its remedy';
+
+-- This function says why this transaction cannot enqueue a message.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_refusal(
+    aggregate_type text, aggregate_id text, event_type text, payload jsonb, headers jsonb,
+    ordered boolean)
+RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN coalesce(
+        outbox_invalid_part(aggregate_type, aggregate_id, event_type, payload, headers, ordered),
+        (outbox_excess(aggregate_type, event_type, payload, headers, ordered,
+                       current_setting('outbox.cause', true))).problem);
 END
 $$;
 
@@ -14305,6 +14754,97 @@ $$;
 COMMENT ON FUNCTION outbox_erase IS
     'For `outbox erase`: removes the contents and error texts of done or purged messages';
 
+-- A replacement keeps the cause, and a binary body stays binary.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_repaired(INOUT stored anyelement, changes jsonb, OUT problem text)
+LANGUAGE plpgsql STABLE
+SET search_path FROM CURRENT AS $$
+DECLARE
+    message record := stored;
+    is_text boolean := message.headers ->> 'outbox:body' = 'text';
+    body text := CASE WHEN is_text THEN message.payload #>> '{}' ELSE message.payload::text END;
+    raw_headers text := message.headers - 'outbox:body';
+    -- New headers do not change what caused the message, unless the operator removes that one.
+    cause CONSTANT text := CASE WHEN (changes -> 'without_headers' ? 'outbox-cause') IS NOT TRUE
+                                THEN message.headers ->> 'outbox-cause' END;
+    fields jsonb;
+    parsed record;
+    needs_link boolean;
+    excess record;
+BEGIN
+    -- A received message: the limits of SQS do not apply, and outbox_inbox restores its identity.
+    IF message.headers ?& '{outbox:source,outbox:id}' THEN
+        message.aggregate_type := coalesce(changes ->> 'aggregate_type', message.aggregate_type);
+        message.event_type := coalesce(changes ->> 'event_type', message.event_type);
+        message.payload := coalesce(to_jsonb(changes ->> 'payload'), message.payload);
+        message.headers := ((jsonb_strip_nulls(jsonb_build_object('outbox-binary', message.headers -> 'outbox-binary'))
+                             || coalesce((changes ->> 'headers')::jsonb, message.headers))
+                            - ARRAY(SELECT jsonb_array_elements_text(changes -> 'without_headers')))
+                           || '{"outbox:body": "text"}';
+        message.headers := outbox_with_cause(message.headers, cause);
+        stored := message;
+        problem := CASE
+            WHEN changes ->> 'aggregate_id' <> message.aggregate_id
+            THEN 'a received message stays in its message group: omit --set-aggregate-id'
+            WHEN message.payload = 'null' THEN 'it has no payload: provide one with --payload-file'
+            WHEN octet_length(message.payload::text) + octet_length(message.headers::text) > 4190000
+            THEN 'it would exceed 4 MiB as JSON: provide a smaller payload' END;
+        RETURN;
+    END IF;
+    -- A stored message that has no room for the link need not make room for it.
+    needs_link := (outbox_excess(message.aggregate_type, message.event_type, message.payload,
+                                 message.headers, true, NULL)).problem IS NULL;
+    IF message.headers ->> 'outbox:body' <> 'text' THEN
+        SELECT r.original_payload, r.original_headers, r.original_fields
+        INTO body, raw_headers, fields
+        FROM outbox_replaced AS r
+        WHERE r.message_id = message.id AND r.audit_id = 0;
+        IF fields ->> 'problem' IS NOT NULL AND changes ->> 'payload' IS NULL THEN
+            problem := 'its producer could not build a payload: provide one with --payload-file';
+            RETURN;
+        END IF;
+        is_text := fields ->> 'is_text';
+        message.aggregate_type := fields ->> 'aggregate_type';
+        message.event_type := fields ->> 'event_type';
+        IF (fields ->> 'ordered')::boolean AND NOT message.ordered THEN
+            -- It had no key.
+            message.aggregate_id := NULL;
+            message.ordered := true;
+        END IF;
+    END IF;
+    message.aggregate_type := coalesce(changes ->> 'aggregate_type', message.aggregate_type);
+    message.event_type := coalesce(changes ->> 'event_type', message.event_type);
+    message.aggregate_id := coalesce(
+        changes ->> 'aggregate_id' || CASE WHEN message.ordered THEN '' ELSE '#' || message.id END,
+        message.aggregate_id);
+    IF is_text AND changes ->> 'headers' IS NOT NULL THEN
+        -- The headers of an invalid message need not be JSON.
+        parsed := outbox_parse('', '', '', '', raw_headers, '{}', true, true);
+        IF parsed.headers ->> 'outbox-binary' IS NOT NULL THEN
+            changes := changes || jsonb_build_object('headers',
+                (jsonb_build_object('outbox-binary', parsed.headers -> 'outbox-binary')
+                 || (changes ->> 'headers')::jsonb)::text);
+        END IF;
+    END IF;
+    parsed := outbox_parse(
+        message.aggregate_type, message.aggregate_id, message.event_type,
+        coalesce(changes ->> 'payload', body), coalesce(changes ->> 'headers', raw_headers),
+        ARRAY(SELECT jsonb_array_elements_text(changes -> 'without_headers')), true,
+        is_text OR (changes ->> 'is_text')::boolean);
+    message.payload := parsed.payload;
+    message.headers := parsed.headers || jsonb_strip_nulls(jsonb_build_object('outbox-cause', cause));
+    stored := message;
+    excess := outbox_excess(message.aggregate_type, message.event_type, message.payload,
+                            message.headers, message.ordered AND needs_link, NULL);
+    problem := coalesce(parsed.problem,
+                        excess.problem || '; correct it with `outbox replace` and ' || excess.options);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_repaired IS
+    'Internal: a message with changes applied, or its problem';
+
 -- The source of another producer's Kafka record is its topic. A message's link is returned in the header
 -- outbox:link, behind the name of its queue.
 --
@@ -14452,6 +14992,146 @@ $$;
 
 COMMENT ON FUNCTION outbox_receive_parse IS
     'Reads one record of an SQS event';
+
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_test_request(
+    aggregate_type text, aggregate_id text, event_type text, payload jsonb,
+    message_headers jsonb DEFAULT '{}', secret text DEFAULT NULL, format text DEFAULT 'cloudevents',
+    OUT body text, OUT headers jsonb)
+LANGUAGE plpgsql
+SET search_path FROM CURRENT AS $$
+DECLARE
+    own_source CONSTANT text :=
+        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_audited_source());
+    written CONSTANT text :=
+        to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"');
+    seconds CONSTANT text := floor(extract(epoch FROM clock_timestamp()));
+    encoded CONSTANT text COLLATE "C" := rtrim(substring(secret FROM '^\s*whsec_(\S+)\s*$'), '=');
+    binary_type CONSTANT text := message_headers ->> 'outbox-binary';
+    problem text;
+    producer_id text;
+    row_id bigint;
+    data text;
+    is_json boolean := true;
+    rest jsonb;
+    attributes jsonb;
+    name text;
+    header record;
+    request_id text;
+    inner_key bytea;
+    outer_key bytea;
+BEGIN
+    IF NOT EXISTS (SELECT FROM pg_trigger AS t
+                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox')
+        AND aggregate_type <> ALL (outbox_required_types())
+    THEN
+        RAISE EXCEPTION 'schema % is an outbox: call outbox_test_request in the schema of the inbox, or '
+            'outbox_require_apply_for with this aggregate type',
+            current_schema() USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    message_headers := coalesce(message_headers, '{}');
+    problem := CASE
+        WHEN num_nulls(aggregate_type, aggregate_id, event_type, payload) > 0
+        THEN 'a type, the aggregate id or the payload is NULL: provide a value'
+        WHEN (format IN ('cloudevents', 'payload')) IS NOT TRUE
+        THEN 'the format is unknown: use cloudevents or payload'
+        WHEN format = 'payload' AND binary_type IS NOT NULL
+        THEN 'a binary body cannot be returned as text: use the format cloudevents'
+        WHEN secret IS NOT NULL AND (encoded ~ '^[A-Za-z0-9+/]+$' AND length(encoded) % 4 <> 1) IS NOT TRUE
+        THEN 'the secret is malformed: pass the one of the handler, whsec_ followed by Base64'
+        ELSE coalesce(
+            outbox_invalid_part(aggregate_type, aggregate_id, event_type, payload, message_headers, true),
+            (outbox_excess(aggregate_type, event_type, payload, message_headers, false, NULL)).problem) END;
+    IF problem IS NOT NULL THEN
+        RAISE EXCEPTION '%', problem USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+
+    data := CASE message_headers ->> 'outbox:body' WHEN 'text' THEN payload #>> '{}' ELSE payload::text END;
+    BEGIN
+        PERFORM data::json;
+    EXCEPTION WHEN invalid_text_representation THEN
+        is_json := false;
+    END;
+    SELECT coalesce(jsonb_object_agg(h.key, coalesce(h.value, 'null')), '{}') INTO rest
+    FROM jsonb_each_text(message_headers - 'outbox:body') AS h;
+
+    -- As any INSERT does before it draws ids: advance them after a restart or a restore.
+    INSERT INTO outbox (aggregate_id) SELECT '' WHERE false;
+    producer_id := nextval(pg_get_serial_sequence('outbox', 'id'));
+    -- Stored as done: no dispatcher sends it, and one that a test leaves unapplied blocks no other.
+    INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, status, done_at)
+    VALUES (aggregate_type, aggregate_id, event_type, to_jsonb(data),
+            rest || jsonb_build_object('outbox:body', 'text', 'outbox:source', 'test',
+                                       'outbox:id', producer_id, 'outbox:time', written),
+            'done', now())
+    RETURNING id INTO row_id;
+
+    -- From here on, this follows the program's webhook. A test compares the two.
+    rest := rest - 'outbox-binary';
+    attributes := jsonb_build_object(
+        'specversion', '1.0', 'id', producer_id, 'source', 'test', 'time', written,
+        'type', event_type, 'subject', aggregate_id, 'aggregatetype', aggregate_type,
+        'idempotencykey', own_source || '-' || row_id);
+    headers := jsonb_build_object('idempotency-key', attributes -> 'idempotencykey');
+    FOREACH name IN ARRAY ARRAY['traceparent', 'tracestate'] LOOP
+        SELECT h.key, h.value INTO header FROM jsonb_each_text(rest) AS h
+        WHERE lower(h.key COLLATE "C") = name AND length(h.value) <= 512
+          AND h.value COLLATE "C" ~ CASE name WHEN 'tracestate' THEN '^[ -~]+$'
+              ELSE '^(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}$' END
+        ORDER BY h.key COLLATE "C" LIMIT 1;
+        EXIT WHEN NOT FOUND;
+        rest := rest - header.key;
+        headers := headers || jsonb_build_object(name, header.value);
+        attributes := attributes || jsonb_build_object(name, header.value);
+    END LOOP;
+    attributes := attributes || jsonb_build_object('headers', (
+        SELECT concat('{', string_agg(to_json(h.key) || ':' || h.value::text, ','
+                                      ORDER BY h.key COLLATE "C"), '}')
+        FROM jsonb_each(rest) AS h));
+
+    IF format = 'cloudevents' THEN
+        SELECT concat('{', string_agg(to_json(a.key) || ':' || a.value::text, ','
+                                      ORDER BY a.key COLLATE "C"),
+                      CASE WHEN binary_type IS NOT NULL
+                           THEN ',"datacontenttype":' || to_json(binary_type) || ',"data_base64":"'
+                                || translate(encode(decode(data, 'base64'), 'base64'), E'\n', '') || '"'
+                           WHEN is_json
+                           THEN ',"datacontenttype":"application/json","data":' || data
+                           ELSE ',"datacontenttype":"text/plain; charset=utf-8","data":' || to_json(data)
+                      END, '}')
+        INTO body FROM jsonb_each(attributes) AS a;
+        headers := headers || '{"content-type": "application/cloudevents+json"}';
+    ELSE
+        body := data;
+        SELECT headers || jsonb_object_agg('ce-' || a.key, outbox_percent_encode(a.value, ''))
+               || jsonb_build_object('content-type', CASE WHEN is_json THEN 'application/json'
+                                                          ELSE 'text/plain; charset=utf-8' END)
+        INTO headers FROM jsonb_each_text(attributes) AS a;
+    END IF;
+
+    request_id := outbox_percent_encode(own_source, '.') || '-' || row_id;
+    headers := headers || jsonb_build_object('webhook-id', request_id, 'webhook-timestamp', seconds);
+    IF secret IS NOT NULL THEN
+        -- HMAC-SHA256 (RFC 2104), since pgcrypto may not be installed.
+        inner_key := decode(rpad(encoded, (length(encoded) + 3) / 4 * 4, '='), 'base64');
+        IF length(inner_key) > 64 THEN
+            inner_key := sha256(inner_key);
+        END IF;
+        inner_key := inner_key || decode(repeat('00', 64 - length(inner_key)), 'hex');
+        outer_key := inner_key;
+        FOR place IN 0..63 LOOP
+            inner_key := set_byte(inner_key, place, get_byte(inner_key, place) # 54);
+            outer_key := set_byte(outer_key, place, get_byte(outer_key, place) # 92);
+        END LOOP;
+        headers := headers || jsonb_build_object('webhook-signature', 'v1,' || encode(sha256(
+            outer_key || sha256(inner_key || convert_to(concat_ws('.', request_id, seconds, body), 'UTF8'))
+        ), 'base64'));
+    END IF;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_test_request IS
+    'For tests: stores an event in this inbox, and returns the request that a handler would get';
 
 -- In these two cases, a message can be late because of another source, whose ids are unrelated.
 --
@@ -14645,6 +15325,32 @@ $$;
 
 COMMENT ON FUNCTION outbox_reorder_obstacle IS
     'Internal: why an aggregate''s order cannot be restored, or NULL, and the message that is the reason';
+
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_resend_obstacle(message_id bigint, as_copy boolean) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    m outbox;
+BEGIN
+    SELECT * INTO m FROM outbox AS o WHERE o.id = message_id;
+    RETURN CASE
+        WHEN NOT FOUND THEN 'purged'
+        WHEN m.headers ->> 'outbox:body' = 'erased' THEN 'erased'
+        WHEN m.status <> 'done' OR m.skip_reason IS NOT NULL THEN 'unsendable'
+        WHEN NOT as_copy THEN NULL
+        -- A copy needs room for one more header. The limits of SQS do not apply to a handler.
+        WHEN m.size_bytes > 4194000 THEN 'unsendable'
+        WHEN m.headers ? 'outbox:id' OR starts_with(m.queue, 'webhook:') THEN NULL
+        -- Checked as unordered: a copy without room for the link is sent without it.
+        WHEN outbox_refusal(m.aggregate_type, 'any', m.event_type, m.payload,
+                            m.headers - 'outbox-cause'
+                                || jsonb_build_object('outbox-original-id', m.id::text),
+                            false) IS NOT NULL THEN 'unsendable' END;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_resend_obstacle IS
+    'Internal: why a message cannot be resent, or NULL';
 
 -- Execute: housekeeper
 CREATE OR REPLACE FUNCTION outbox_purge_records(retention interval, batch_size bigint)
@@ -14954,15 +15660,18 @@ DECLARE
     schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     created CONSTANT name[] := '{
-        outbox_begin_wait, outbox_exclude, outbox_follow_links, outbox_had_link_digested,
-        outbox_is_untried, outbox_knows_order, outbox_lacks_predecessor, outbox_last_tried,
-        outbox_lock_aggregates, outbox_place, outbox_place_next, outbox_recall_sources,
-        outbox_reorder_plan, outbox_replay_digest, outbox_set_waiting, outbox_start_reading,
-        outbox_stop_waiting, outbox_store_waits, outbox_stream}';
+        outbox_begin_wait, outbox_excess, outbox_exclude, outbox_follow_links,
+        outbox_had_link_digested, outbox_invalid_part, outbox_is_untried, outbox_knows_order,
+        outbox_lacks_predecessor, outbox_last_tried, outbox_lock_aggregates, outbox_place,
+        outbox_place_next, outbox_recall_sources, outbox_reorder_plan, outbox_replay_digest,
+        outbox_set_waiting, outbox_start_reading, outbox_stop_waiting, outbox_store_waits,
+        outbox_stream}';
     replaced CONSTANT name[] := '{
         outbox_apply_moved, outbox_classify_by_id, outbox_classify_replay, outbox_delete_replaced,
-        outbox_erase, outbox_purge_records, outbox_receive_parse, outbox_record_failure,
-        outbox_reorder, outbox_reorder_obstacle, outbox_store}';
+        outbox_enqueue_or_gate, outbox_erase, outbox_parse, outbox_purge_records,
+        outbox_receive_parse, outbox_record_cause, outbox_record_failure, outbox_refusal,
+        outbox_reorder, outbox_reorder_obstacle, outbox_repaired, outbox_resend_obstacle,
+        outbox_store, outbox_test_request, outbox_with_cause}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP
@@ -14983,6 +15692,8 @@ REVOKE ALL ON FUNCTION outbox_begin_wait, outbox_exclude, outbox_follow_links,
     outbox_last_tried, outbox_lock_aggregates, outbox_place, outbox_place_next,
     outbox_recall_sources, outbox_reorder_plan, outbox_replay_digest, outbox_set_waiting,
     outbox_start_reading, outbox_stop_waiting, outbox_store_waits, outbox_stream FROM PUBLIC;
+
+GRANT EXECUTE ON FUNCTION outbox_excess, outbox_invalid_part TO PUBLIC;
 
 -- The role dispatcher can have any prefix, so its privilege on outbox_raise_horizon identifies it.
 DO $$
