@@ -125,7 +125,8 @@
 //!   direct routes have no such window, so their lease may last an hour: first arrivals are in order,
 //!   and the consumer drops every duplicate.
 //! * **P10 Applied once and in order.** Behind an inbox, a committed message takes effect once and
-//!   in order, or waits where an operator can see it. The handler must call `outbox_apply` in the
+//!   in order, or waits where an operator can see it. That also holds if SQS or SNS loses or reorders
+//!   the predecessor that it names. The handler must call `outbox_apply` in the
 //!   transaction of its change, and roll back when it fails. With [`Store::require_apply`], a message
 //!   is done only once that transaction has committed. The same holds for the aggregate types that a
 //!   service [handles in its own outbox](service::Service::handle_own).
@@ -148,7 +149,8 @@
 //! * Order between concurrent plain `INSERT`s for one aggregate, since ids are assigned before
 //!   commit. [`enqueue`](fn@enqueue) prevents this with a per-aggregate lock, the order guard.
 //! * Order behind a prepared transaction after a crash, unless the table `outbox_guard` is logged.
-//! * With group batching, order within a request that partially fails.
+//! * With group batching and without an inbox, order within a request that partially fails.
+//! * Order behind a lost message that no successor names, as when the producer has purged it.
 //!
 //! # Features
 //!

@@ -809,6 +809,35 @@ async fn the_order_check_of_a_retry_reads_only_its_aggregate() {
     }
 }
 
+/// No done message went to the queue, so each search goes as far back as it may.
+#[tokio::test]
+async fn the_search_for_a_predecessor_reads_a_fixed_number_of_its_aggregates_messages() {
+    let guard = Guard {
+        name: "predecessors",
+        sql: include_str!("../../src/publisher/sql/predecessors.sql"),
+        arguments: "'{19999,20000}', '{orders.fifo,orders.fifo}', 'shop', 60, 32",
+        given: "",
+        leads: "outbox_done_by_aggregate",
+        others: &["outbox_pkey", "outbox_source_period_pkey"],
+        rows: 70,
+        buffers: 100,
+    };
+    for (postgres, version) in Postgres::all() {
+        let (database, mut connection) = empty(postgres).await;
+        connection.execute("ANALYZE outbox").await.unwrap();
+        let load = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, done_at, queue) \
+            SELECT 'order', 'order-' || n % 20, 'e', '{}', 'done', now(), 'other.fifo' FROM generate_series(1, 20000) AS n";
+        connection.execute(load).await.unwrap();
+
+        for statistics in ["of the empty table", "fresh"] {
+            let mut ours = ours(&database).await;
+            guard.prepare(&mut ours).await;
+            guard.hold(&mut ours, &format!("long histories on {version}, statistics {statistics}"), 0).await;
+            connection.execute("ANALYZE outbox").await.unwrap();
+        }
+    }
+}
+
 /// Parks whatever waits; returns how many rows.
 async fn park_all(store: &Store) -> u64 {
     let (mut parked, mut from) = (0, None);

@@ -184,6 +184,7 @@ fn dispatcher() -> Vec<Probe> {
         run("park", query_file!("src/dispatcher/sql/park.sql", EPOCH, 0, 0, 0.0)),
         explain("sweep", query_file!("src/dispatcher/sql/sweep.sql", "", 0)),
         run("reap", query_file!("src/dispatcher/sql/reap.sql", 0, 0, EPOCH, NO_TEXTS)),
+        explain("place late messages", query_file!("src/dispatcher/sql/place.sql")),
         explain("raise the horizon", query_file!("src/dispatcher/sql/horizon_raise.sql")),
         run("sample", query_file!("src/inspect/sql/sample_take.sql", None::<f64>, EPOCH, EPOCH)),
         explain("record the sample", query_file!("src/inspect/sql/sample_record.sql", 0)),
