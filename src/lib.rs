@@ -212,6 +212,8 @@ mod inspect;
 #[doc(hidden)]
 pub mod internals;
 #[cfg(feature = "dispatcher")]
+mod link;
+#[cfg(feature = "dispatcher")]
 mod model;
 #[cfg(feature = "monitoring")]
 mod monitor;

@@ -10,7 +10,6 @@ use crate::model::reply::{Reply, with_parsed_reply};
 
 pub(crate) mod entry;
 mod limits;
-pub(crate) mod link;
 pub mod recording;
 pub(crate) mod rejection;
 pub(crate) mod routes;

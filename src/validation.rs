@@ -29,7 +29,7 @@ pub(crate) const MAX_ATTRIBUTES: usize = 10;
 /// Most headers: what our own three attributes leave.
 pub(crate) const MAX_HEADERS: usize = MAX_ATTRIBUTES - 3;
 /// Most bytes of the link to the predecessor, for which an ordered message leaves room.
-const LINK_RESERVE_BYTES: usize = 512;
+pub(crate) const LINK_RESERVE_BYTES: usize = 512;
 const MAX_NAME_BYTES: usize = 256;
 
 /// Most bytes of a `SendMessageBatch` request, and of a message in a queue that sets no lower limit; attributes count.

@@ -5,13 +5,15 @@ use std::borrow::Cow;
 use chrono::SecondsFormat;
 use tracing::warn;
 
-use super::link::{self, LINK};
 use crate::message::{LINK_HEADER, MOVED_TO_HEADER, Message};
 use crate::validation::preflight::{self, CREATED_AT, DROPPED_FOR_ROOM, Unsendable};
 use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_ATTRIBUTES, OUTBOX_ID, is_trace_header};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::publisher::aws::entry";
+
+/// The attribute by which a message names its predecessor.
+const LINK: &str = "outbox-link";
 
 /// What both `SendMessageBatch` and `PublishBatch` want to know of a message.
 #[derive(Clone, Debug)]
@@ -117,7 +119,8 @@ fn with_link(mut attributes: Vec<Attribute>, link: String, has_created_at: bool,
 
         let Some(name) = displaceable.next() else { return attributes };
         if let Some(created_at) = attributes.iter().find(|attribute| name == CREATED_AT && attribute.name == name) {
-            link.value = link::with_created_at(&link.value, &created_at.value);
+            // The third field is the first that can be a lone hyphen.
+            link.value = link.value.replacen(" -", &format!(" {}", created_at.value), 1);
         }
         displaced.push(name);
     }

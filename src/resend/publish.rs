@@ -22,10 +22,10 @@ use super::items;
 use super::items::Item;
 use super::records::Resend;
 use super::run::{LISTED, Problem, Report, Run, Wait};
+use crate::link::Linker;
 use crate::message::{MOVED_TO_HEADER, Message};
 use crate::model::backoff::Backoff;
 use crate::model::outcome::Outcome;
-use crate::publisher::link::Linker;
 use crate::publisher::{Destination, Publisher};
 use crate::transport::client::Clients;
 

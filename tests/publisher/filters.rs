@@ -48,7 +48,10 @@ async fn counted_as(outcome: &str, publisher: &SnsPublisher, message: Message) -
     let recorder = DebuggingRecorder::new();
     let _recording = metrics::set_default_local_recorder(&recorder);
     assert_eq!(classes(&publish(publisher, &[message]).await), [outcome]);
-    let series = recorder.snapshotter().snapshot().into_vec().into_iter().map(|(key, _, _, value)| {
+    let mut series = recorder.snapshotter().snapshot().into_vec();
+    // Only a dispatcher gives a message its link.
+    series.retain(|(key, ..)| key.key().name() != "outbox_unlinked_messages_total");
+    let series = series.into_iter().map(|(key, _, _, value)| {
         assert_eq!((key.key().name(), value), ("outbox_unsafe_attribute_messages_total", DebugValue::Counter(1)));
         key.key().labels().find(|label| label.key() == "filter").unwrap().value().to_owned()
     });

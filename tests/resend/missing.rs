@@ -18,10 +18,25 @@ async fn a_resent_message_equals_its_first_delivery() {
     shop.sql(r#"SELECT outbox_enqueue('order', 'a', 'Paid', '"<é/>"', '{"outbox:body": "text", "n": "1"}')"#).await;
     shop.exits(0, &format!("run --drain --source=other --queue-url={}", first.url()));
     assert_has(&shop.exits(0, &(command(&second) + " --source=other")), "resend 1 is done: 3 of 3 messages");
-    let contents = |all: Vec<Received>| -> Vec<_> {
+    let contents = |mut all: Vec<Received>| -> Vec<_> {
+        // A link names a predecessor in the same queue.
+        for message in &mut all {
+            message.attributes.remove("outbox-link");
+        }
         all.into_iter().map(|it| (it.body, it.group, it.deduplication_id, it.attributes)).collect()
     };
     assert_eq!(contents(second.receive_all().await), contents(first.receive_all().await));
+}
+
+#[tokio::test]
+async fn a_message_that_is_resent_to_its_queue_names_its_predecessor() {
+    let (shop, queue) = (Shop::sent("a a").await, Queue::fifo().await);
+    shop.sql(&format!("UPDATE outbox SET queue = '{}', first_tried_at = done_at", queue.name())).await;
+
+    shop.exits(0, &command(&queue));
+
+    let predecessor = |message: &Received| message.attributes["outbox-link"].1.split(' ').nth(3).map(str::to_owned);
+    assert_eq!(queue.receive_all().await.iter().map(predecessor).collect::<Vec<_>>(), [None, Some("1".to_owned())]);
 }
 
 #[tokio::test]

@@ -107,12 +107,18 @@ async fn copies_do_not_count_as_moved() {
     assert!(old.draft(Purpose::Again { repeat: false }).await.preview().moved_to.is_empty());
 }
 
+/// The time is part of an inbox's digest, so it must still arrive.
+async fn assert_has_created_at_in_link(queue: &Queue) {
+    let link = queue.receive_all().await.remove(0).attributes.remove("outbox-link").unwrap().1;
+    assert!(chrono::DateTime::parse_from_rfc3339(link.split(' ').nth(2).unwrap()).is_ok(), "{link}");
+}
+
 #[tokio::test]
 async fn six_headers_leave_no_room() {
     let ([old, _], queue) = (shards(&[0, 1]).await, Queue::fifo().await);
     old.sql("UPDATE outbox SET headers = (SELECT jsonb_object_agg(n, 'x') FROM generate_series(1, 6) AS n)").await;
     assert_has(&resend(&old, &queue, "--since=1d --yes"), NO_ROOM);
-    assert!(queue.receive_all().await[0].attributes.contains_key("created-at"));
+    assert_has_created_at_in_link(&queue).await;
 }
 
 #[tokio::test]
@@ -120,5 +126,5 @@ async fn a_small_queue_leaves_no_room() {
     let ([old, _], queue) = (shards(&[0, 1]).await, Queue::fifo_of(1024).await);
     old.sql("UPDATE outbox SET payload = to_jsonb(repeat('x', 900))").await;
     assert_has(&resend(&old, &queue, "--since=1d --yes"), NO_ROOM);
-    assert!(queue.receive_all().await[0].attributes.contains_key("created-at"));
+    assert_has_created_at_in_link(&queue).await;
 }

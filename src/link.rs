@@ -3,7 +3,7 @@
 //! The predecessor is the nearest earlier message of the aggregate that went to the same destination under the same
 //! source, and was not skipped. A counter would need a row for each aggregate, and could not leave those out.
 //!
-//! A message's link is its reserved header until its [entry](super::entry) is made. `docs/reference/routes.md` has
+//! A message's link is its reserved header until its [entry](crate::publisher::entry) is made. `docs/reference/routes.md` has
 //! the format, and the SQL function `outbox_follow_links` reads it.
 
 use std::collections::HashMap;
@@ -13,13 +13,10 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::Destination;
 use crate::message::{LINK_HEADER, Message, MessageId};
+use crate::publisher::Destination;
 use crate::store::executor::StoreExecutor;
 use crate::store::{StoreError, failed};
-
-/// The attribute that holds the link.
-pub(crate) const LINK: &str = "outbox-link";
 
 /// How many done messages of an aggregate are searched for the predecessor (P8).
 const LOOK_BACK: i64 = 32;
@@ -68,7 +65,7 @@ impl Linker {
         let (ids, labels): (Vec<_>, Vec<_>) = routed.iter().map(|(to, message)| (message.id, to.label())).unzip();
 
         let query = sqlx::query_file!(
-            "src/publisher/sql/predecessors.sql",
+            "src/link/sql/predecessors.sql",
             &ids,
             &labels as &[&str],
             self.source,
@@ -139,14 +136,10 @@ fn format(source: &str, id: MessageId, destination: &Destination, predecessor: O
     link
 }
 
-/// The same link, with the time of the message's creation in its third field.
-pub(super) fn with_created_at(link: &str, created_at: &str) -> String {
-    link.replacen(" -", &format!(" {created_at}"), 1)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::validation::LINK_RESERVE_BYTES;
     use crate::validation::preflight::MAX_SOURCE_BYTES;
 
     const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000:events.fifo";
@@ -173,8 +166,8 @@ mod tests {
         for length in [MAX_TYPE_BYTES - " order ".len(), 100_000] {
             let predecessor = predecessor(MessageId::MAX - 1, &"e".repeat(length));
             let link = format(&source, MessageId::MAX, &Destination::new(TOPIC), Some(&predecessor));
-            let link = with_created_at(&link, "2027-01-31T08:00:00.000000Z");
-            assert!(LINK.len() + "String".len() + link.len() <= 512, "{link}");
+            let attribute = ["outbox-link", "String", &link, "2027-01-31T08:00:00.000000Z"].concat();
+            assert!(attribute.len() <= LINK_RESERVE_BYTES, "{link}");
         }
     }
 }

@@ -1,4 +1,4 @@
--- Called by publisher::link. For each ordered message $1, the last done one that went to its destination $2.
+-- Called by link::Linker. For each ordered message $1, the last done one that went to its destination $2.
 -- Locks nothing.
 -- A message that is missing from the result is unordered, or was purged.
 --
