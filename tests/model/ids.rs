@@ -33,6 +33,10 @@ impl Ids {
         stops.first().map_or(self, |stop| self & Self::below(stop))
     }
 
+    pub(super) fn subsets(self) -> impl Iterator<Item = Self> {
+        (0..=self.0).map(Self).filter(move |subset| (*subset - self).is_empty())
+    }
+
     pub(super) fn each(self) -> impl Iterator<Item = u8> {
         (0..self.0.checked_ilog2().map_or(0, |highest| highest as u8 + 1)).filter(move |id| self.has(*id))
     }

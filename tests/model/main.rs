@@ -12,6 +12,7 @@ mod engine;
 mod guard;
 mod healing;
 mod ids;
+mod losses;
 mod mutations;
 mod promise;
 mod queue;
