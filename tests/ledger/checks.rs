@@ -35,7 +35,7 @@ impl fmt::Display for Findings {
     }
 }
 
-fn violation(kind: &str, cases: &[impl fmt::Debug]) -> Option<String> {
+pub(crate) fn violation(kind: &str, cases: &[impl fmt::Debug]) -> Option<String> {
     let examples = &cases[..cases.len().min(5)];
     (!cases.is_empty()).then(|| format!("{} {kind}: {examples:?}", cases.len()))
 }
@@ -60,7 +60,7 @@ pub(crate) fn compare(produced: &[Entry], applied: &[Entry]) -> Findings {
     findings
 }
 
-/// No fault of the run justifies storing a message as a gate.
+/// No fault of the run justifies such a gate. A message that a repair brings back must take its place by itself.
 pub(crate) fn gates_on_arrival<'a>(causes: impl IntoIterator<Item = &'a String>) -> Option<String> {
     let codes =
         ["LateArrival", "ChangedReplay", "ConflictingId", "PossibleDuplicate", "EscapedContent", "InvalidContent"];

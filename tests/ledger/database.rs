@@ -99,10 +99,13 @@ impl Database {
         query.bind(entry.account).bind(entry.sequence).fetch_one(&self.pool).await
     }
 
-    /// The id, entry and cause of each dead message.
+    /// The id, entry and cause of each dead message, unless its aggregate waits for a predecessor.
     pub(crate) async fn gates(&self) -> sqlx::Result<Vec<(i64, Entry, String)>> {
-        let query =
-            format!("SELECT id, payload #>> '{{}}', last_error FROM {}.outbox WHERE status = 'dead'", self.schema);
+        let schema = self.schema;
+        let query = format!(
+            "SELECT id, payload #>> '{{}}', last_error FROM {schema}.outbox
+             WHERE status = 'dead' AND aggregate_id NOT IN (SELECT aggregate_id FROM {schema}.outbox_wait)"
+        );
         let rows: Vec<(i64, String, String)> = sqlx::query_as(sqlx::AssertSqlSafe(query)).fetch_all(&self.pool).await?;
         Ok(rows.into_iter().map(|(id, entry, cause)| (id, serde_json::from_str(&entry).unwrap(), cause)).collect())
     }

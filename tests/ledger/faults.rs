@@ -13,6 +13,7 @@ use crate::consumers::Mirror;
 use crate::direct::Direct;
 use crate::entries::Entry;
 use crate::kafka::Kafka;
+use crate::losses::Loss;
 use crate::mistakes::Mistake;
 use crate::once::Dispatcher;
 use crate::provider::Call;
@@ -46,6 +47,7 @@ pub(crate) enum Fault {
     Dispatcher(Dispatcher),
     Replica(Replica),
     Call(Call),
+    Loss(Loss),
 }
 
 /// Tracks run concurrently, each one fault at a time, with this maximum pause in milliseconds.
@@ -177,7 +179,11 @@ const SERVICE_TRACKS: [Track; 4] = [
 ];
 
 /// Behind a queue, a service also has these.
-const SERVICE_QUEUE_TRACKS: [Track; 2] = [TRACKS[0], (15_000, &[Fault::SenderKilled, Fault::OutboxDatabaseCrashed])];
+const SERVICE_QUEUE_TRACKS: [Track; 3] = [
+    TRACKS[0],
+    (15_000, &[Fault::SenderKilled, Fault::OutboxDatabaseCrashed]),
+    (8_000, &[Fault::Loss(Loss::QueuePurged), Fault::Loss(Loss::SecondReader)]),
+];
 
 fn tracks(system: &System) -> Vec<Track> {
     if system.has_service() {
@@ -241,9 +247,12 @@ pub(crate) async fn inject(system: &System, seed: u64, duration: Duration) -> Ve
 impl Fault {
     const fn point(self) -> Point {
         match self {
-            Self::SenderKilled | Self::OutboxDatabaseCrashed | Self::Storing(_) | Self::Mirror(_) | Self::Kafka(_) => {
-                Point::Sent
-            }
+            Self::SenderKilled
+            | Self::OutboxDatabaseCrashed
+            | Self::Storing(_)
+            | Self::Mirror(_)
+            | Self::Kafka(_)
+            | Self::Loss(_) => Point::Sent,
             Self::ReceiverKilledBeforeStore | Self::ReceiverFrozen => Point::Received,
             Self::ReceiverKilledBeforeDelete | Self::DeleteLost => Point::Deleting,
             Self::HandlerStalledBeforeApply | Self::HandlerRejects => Point::Requested,
@@ -269,6 +278,7 @@ impl Fault {
             Self::Dispatcher(fault) => return fault.inject(system).await,
             Self::Replica(fault) => return fault.inject(system, outage).await,
             Self::Call(fault) => return fault.inject(system, outage).await,
+            Self::Loss(fault) => return fault.inject(system, outage).await,
             _ => {}
         }
         let tap = &system.tap;
@@ -359,7 +369,8 @@ impl Fault {
             | Self::Kafka(_)
             | Self::Dispatcher(_)
             | Self::Replica(_)
-            | Self::Call(_) => {
+            | Self::Call(_)
+            | Self::Loss(_) => {
                 unreachable!("it catches no message")
             }
         }

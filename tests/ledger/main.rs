@@ -7,7 +7,8 @@
 //! With `DESTINATION=kafka`, two `outbox run` send to a topic on three brokers.
 //! With `DESTINATION=once`, there is no inbox: three `outbox run` call the handler, in the producers' database.
 //! With `HANDLER=service`, replicas of a Rust `Service` replace the program and the webhook.
-//! `make chaos-service` runs those through the queue and with `handle_own`, side by side.
+//! `make chaos-service` runs those through the queue and with `handle_own`, side by side. Their queue
+//! also loses messages, which an operator's repair brings back.
 
 mod application;
 mod chain;
@@ -19,6 +20,7 @@ mod entries;
 mod faults;
 mod handler;
 mod kafka;
+mod losses;
 mod mistakes;
 mod once;
 mod operator;
@@ -123,6 +125,11 @@ async fn endure(run: &Run, system: &System) -> Vec<String> {
         assert!(idle.is_empty(), "the replicas {idle:?} have not started: see {}", process::logs().display());
     }
 
+    if system.loses_messages() {
+        // An inbox awaits nothing that was sent before it first read the queue.
+        assert!(system.is_stored_up_to_now().await, "the first messages have not arrived");
+    }
+
     let mut gates = operator::Gates::new();
     let faults = Box::pin(async {
         let joining = consumers::add_newcomer(system, run.duration / 3);
@@ -132,6 +139,7 @@ async fn endure(run: &Run, system: &System) -> Vec<String> {
     let (tallies, unrecovered, undrained) = tokio::select! {
         result = faults => result,
         never = operator::resolve_gates(system, &mut gates) => match never {},
+        never = losses::repair(system) => match never {},
         never = consumers::purge(system) => match never {},
     };
 
@@ -162,6 +170,9 @@ async fn endure(run: &Run, system: &System) -> Vec<String> {
     }
     if system.has_service() {
         violations.extend(system.provider.violations(&produced, &system.tap));
+    }
+    if system.loses_messages() {
+        violations.extend(system.losses.violations());
     }
     violations.extend(unrecovered);
     violations.extend(undrained);

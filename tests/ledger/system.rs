@@ -17,6 +17,7 @@ use crate::database::Database;
 use crate::direct::{self, Links};
 use crate::entries::ACCOUNTS;
 use crate::kafka::{Cluster, TOPIC};
+use crate::losses::Losses;
 use crate::mistakes::BALANCE;
 use crate::process::{self, Process, entry_point};
 use crate::provider::Provider;
@@ -25,7 +26,7 @@ use crate::service::Address;
 use crate::tap::Tap;
 use crate::{Handler, once, producer, replica};
 
-const QUEUE: &str = "ledger.fifo";
+pub(crate) const QUEUE: &str = "ledger.fifo";
 pub(crate) const DEAD_LETTERS: &str = "dead-letters.fifo";
 const RECEIVERS: usize = 3;
 /// The minimum that docs/guides/sqs.md advises for three receivers.
@@ -71,6 +72,7 @@ pub(crate) struct System {
     pub(crate) cluster: Option<Cluster>,
     /// Not LocalStack, which can give a group to two polls at once when a visibility timeout expires.
     pub(crate) sqs: Sqs,
+    pub(crate) losses: Losses,
     /// Faults that can take a handler's response share it; see `Mistake::loses_effect`.
     pub(crate) responses: RwLock<()>,
 }
@@ -123,6 +125,7 @@ impl System {
             annex,
             cluster,
             sqs,
+            losses: Losses::default(),
             responses: RwLock::default(),
         };
         match handler {
@@ -218,6 +221,11 @@ impl System {
         self.address.is_some()
     }
 
+    /// Whether faults delete messages from the queue.
+    pub(crate) const fn loses_messages(&self) -> bool {
+        self.has_service() && !self.stores_once
+    }
+
     /// Each outbox and inbox, with the prefix by which commands name its rows.
     pub(crate) fn databases(&self) -> Vec<(&Database, &'static str)> {
         if self.stores_once { vec![(&self.inbox, "")] } else { vec![(&self.outbox, ""), (&self.inbox, "row:")] }
@@ -238,17 +246,18 @@ impl System {
                 Some(_) => self.unstored(i64::MAX).await.unwrap(),
                 None => self.sqs.kept(QUEUE).len(),
             };
+            let lost = if self.loses_messages() { self.unstored(i64::MAX).await.unwrap() } else { 0 };
             let unapplied = self.inbox.unfinished().await.unwrap();
             // A killed process may have left a request on its way, so one empty round proves nothing.
-            let is_empty = unsent.len() + behind.len() + queued + unapplied.len() == 0;
+            let is_empty = unsent.len() + behind.len() + queued + lost + unapplied.len() == 0;
             empty_rounds = if is_empty { empty_rounds + 1 } else { 0 };
             if empty_rounds == 4 {
                 return None;
             }
             if Instant::now() > deadline {
                 return Some(format!(
-                    "not drained after {DRAIN_TIMEOUT:?}: {} in the outbox, {queued} in the queue, {} in the inbox; \
-                     the oldest are {:?} and {:?}; the inboxes {behind:?} are behind",
+                    "not drained after {DRAIN_TIMEOUT:?}: {} in the outbox, {queued} in the queue, {lost} to repair, \
+                     {} in the inbox; the oldest are {:?} and {:?}; the inboxes {behind:?} are behind",
                     unsent.len(),
                     unapplied.len(),
                     unsent.first(),

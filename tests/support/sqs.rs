@@ -167,6 +167,35 @@ impl Sqs {
         self.state().queues[queue].kept()
     }
 
+    /// From now on polls of this queue find nothing, so that its messages stay there.
+    pub fn withhold(&self, queue: &str) {
+        self.state().queues.get_mut(queue).unwrap().is_withholding = true;
+    }
+
+    /// Polls find its messages again.
+    pub fn resume(&self, queue: &str) {
+        self.state().queues.get_mut(queue).unwrap().is_withholding = false;
+    }
+
+    /// Deletes all messages of a queue, and returns their row ids.
+    pub fn purge(&self, queue: &str) -> Vec<i64> {
+        self.remove(queue, |_| true)
+    }
+
+    /// Deletes the selected messages, as another reader does, and returns their row ids.
+    pub fn remove(&self, queue: &str, is_selected: impl Fn(&Entry) -> bool) -> Vec<i64> {
+        self.state().queues.get_mut(queue).unwrap().take(is_selected).iter().map(Entry::outbox_id).collect()
+    }
+
+    /// Moves the selected messages to a dead-letter queue, or back from there as a redrive does.
+    pub fn transfer(&self, from: &str, to: &str, is_selected: impl Fn(&Entry) -> bool) {
+        let mut state = self.state();
+        let now = state.now();
+        for entry in state.queues.get_mut(from).unwrap().take(is_selected) {
+            state.queues.get_mut(to).unwrap().accept(&entry, now);
+        }
+    }
+
     /// Changes an attribute of a queue, or of a topic behind `sns:`.
     pub fn set(&self, queue: &str, attribute: &str, value: &str) {
         let mut state = self.state();

@@ -71,6 +71,11 @@ impl Stored {
         self.received.as_ref().is_some_and(|(_, until)| now < *until)
     }
 
+    /// SQS replaces the deduplication id when it moves a message to or from a dead-letter queue.
+    fn into_moved(self) -> Entry {
+        Entry { deduplication_id: self.receipt.message_id, ..self.entry }
+    }
+
     fn to_json(&self) -> Value {
         let Self { entry, receipt, received, receive_count } = self;
         json!({
@@ -97,6 +102,8 @@ pub(super) struct FifoQueue {
     pub(super) keeper: Option<Keeper>,
     /// Of a topic: the queues that get what it takes.
     pub(super) subscribers: Vec<String>,
+    /// Polls find nothing then.
+    pub(super) is_withholding: bool,
     messages: Vec<Stored>,
     /// First acceptance by what is the same within the deduplication scope.
     known: HashMap<(Option<String>, String), (Duration, Receipt)>,
@@ -155,13 +162,21 @@ impl FifoQueue {
         let most = count.as_u64().or_else(|| count.as_str()?.parse().ok())?;
         let target = policy["deadLetterTargetArn"].as_str()?.rsplit(':').next()?.to_owned();
         let dead = self.messages.extract_if(.., |stored| stored.receive_count >= most && !stored.is_in_flight(now));
-        let entries = dead.map(|stored| Entry { deduplication_id: stored.receipt.message_id, ..stored.entry });
-        Some((target, entries.collect()))
+        Some((target, dead.map(Stored::into_moved).collect()))
+    }
+
+    /// Removes the selected messages, also those in flight. Returns them as another queue would get them.
+    pub(super) fn take(&mut self, is_selected: impl Fn(&Entry) -> bool) -> Vec<Entry> {
+        self.messages.extract_if(.., |stored| is_selected(&stored.entry)).map(Stored::into_moved).collect()
     }
 
     /// Returns up to `most` messages, as many as possible of one group, and none of a group that has a
     /// message in flight. Each group starts at its oldest undeleted message.
     pub(super) fn receive(&mut self, most: usize, visibility_timeout: Option<u64>, now: Duration) -> Vec<Value> {
+        if self.is_withholding {
+            return Vec::new();
+        }
+
         let of_queue = || self.attribute(&QueueAttributeName::VisibilityTimeout)?.parse().ok();
         let until = now + Duration::from_secs(visibility_timeout.or_else(of_queue).unwrap_or(VISIBILITY_TIMEOUT));
         let in_flight = self.messages.iter().filter(|stored| stored.is_in_flight(now));
