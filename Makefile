@@ -60,7 +60,7 @@ prerequisites:
 	@localstack/prerequisites $(if $(WITH_METRICS),--with-prometheus)
 
 .PHONY: demo
-demo: prerequisites up ## Deliver 1,200 messages in order despite a pause, two crashes and two gates [METRICS=1 FLOOD=1]
+demo: prerequisites up ## Deliver 1,200 messages in order despite a loss, a pause, two crashes and two gates [METRICS=1 FLOOD=1]
 	@$(BUILD_DEMO) --bin demo
 	@$(WITH_SERVICES) target/debug/demo $(if $(WITH_METRICS),--metrics) $(if $(filter-out 0,$(FLOOD)),--flood)
 

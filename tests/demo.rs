@@ -39,6 +39,11 @@ fn a_small_demo_loses_and_reorders_nothing_and_says_so_in_its_last_line() {
     let booked = stdout.lines().filter_map(|line| line.split_once("enqueued at"));
     let booked: Vec<_> = booked.map(|(event_type, _)| event_type.trim()).collect();
     assert_eq!(booked, ["OrderPlaced", "PaymentAuthorized", "PaymentCaptured", "OrderShipped", "OrderClosed"]);
+    assert_eq!(stdout.matches(", after the repair").count(), 1, "{stdout}");
+    let steps = ["another reader has deleted ", " still waits for ", "`outbox reconcile --repair ", " continues with "];
+    let steps = steps.map(|step| stderr.find(step));
+    assert!(steps[0].is_some() && steps.is_sorted(), "{stderr}");
+
     assert_eq!(stderr.matches("SIGKILL to ").count(), 2, "{stderr}");
     let steps = ["SIGSTOP to ", "SIGCONT to ", "the fence has refused "].map(|step| stderr.find(step));
     assert!(steps[0].is_some() && steps.is_sorted(), "{stderr}");

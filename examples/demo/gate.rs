@@ -12,6 +12,8 @@ use crate::outbox::Outbox;
 use crate::scrape::Scraper;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
+/// One at each of the two gates, and one that waits for a lost event.
+const GATED_ORDERS: u64 = 3;
 
 /// What the demo saw of the gate.
 #[derive(Clone, Serialize)]
@@ -43,13 +45,13 @@ struct Gate {
 /// In the outbox: an event that SQS cannot accept. The operator learns of it from the metrics.
 pub(crate) async fn skip_unsendable(outbox: &Outbox, scraper: &Scraper, board: &Board) -> Result<Story> {
     scraper.until(|peaks| peaks.gates > 0.0).await;
-    let story = observe(outbox, board, board.poison, POISON_SEQ).await?;
+    let story = observe(outbox, board, board.poison, POISON_SEQ - 1, POISON_SEQ).await?;
     resolve(outbox, board, story, "skip", "bank text garbled; the shop was told by telephone").await
 }
 
 /// In the inbox: a payment to an account that the ledger lacks.
 pub(crate) async fn retry_rejected(inbox: &Outbox, pool: &PgPool, board: &Board) -> Result<Story> {
-    let story = observe(inbox, board, board.rejected, REJECTED_SEQ).await?;
+    let story = observe(inbox, board, board.rejected, REJECTED_SEQ - 1, REJECTED_SEQ).await?;
     sqlx::query("INSERT INTO accounts VALUES ($1)").bind(NEW_ACCOUNT).execute(pool).await?;
     resolve(inbox, board, story, "retry", "opened the missing account").await
 }
@@ -61,13 +63,19 @@ async fn resolve(outbox: &Outbox, board: &Board, story: Story, action: &str, rea
     Ok(story)
 }
 
-/// Waits until event `seq` of this order is a gate, and then until other orders have progressed.
-async fn observe(outbox: &Outbox, board: &Board, order: u64, seq: i64) -> Result<Story> {
+/// Waits until this order has reached event `booked_seq` and event `gate_seq` is a gate, and then until other
+/// orders have progressed.
+pub(crate) async fn observe(
+    outbox: &Outbox,
+    board: &Board,
+    order: u64,
+    booked_seq: i64,
+    gate_seq: i64,
+) -> Result<Story> {
     let aggregate_id = format!("order-{order}");
     board.state(&aggregate_id, "not gated yet");
-    // The gate cannot stand before the event in front of it was delivered.
-    board.until(|board, _| board.tracker().seq(&aggregate_id) >= seq - 1).await;
-    let behind = LIFECYCLE.len() as i64 - seq;
+    board.until(|board, _| board.tracker().seq(&aggregate_id) >= booked_seq).await;
+    let behind = LIFECYCLE.len() as i64 - gate_seq;
     let gate = loop {
         let found = list(outbox).await?.into_iter().find(|gate| gate.aggregate_id == aggregate_id);
         // Wait for its later events too: only then there is something that the gate holds back.
@@ -83,7 +91,7 @@ async fn observe(outbox: &Outbox, board: &Board, order: u64, seq: i64) -> Result
     board.say(&format!("{}:\n{}", outbox.quoted("blocked --dead"), gates.trim_end()));
 
     // An operator takes their time. Meanwhile the other aggregates must not notice.
-    let ungated = board.expected() - 2 * LIFECYCLE.len() as u64;
+    let ungated = board.expected() - GATED_ORDERS * LIFECYCLE.len() as u64;
     let enough = (delivered_then + board.expected() / 20).min(ungated);
     board.until(|_, delivered| delivered.total() >= enough).await;
     let others_meanwhile = board.delivered().total() - delivered_then;

@@ -5,9 +5,10 @@
 //! Two replicas of a `Service` receive them, and book them in a ledger.
 //!
 //! One event is invalid for SQS, and an operator skips it. The consumer rejects another, and an
-//! operator retries it. One dispatcher is paused until it has lost its leases. Meanwhile another one
-//! and a consumer are killed with SIGKILL. At the end, the ledger is compared with the shop's books.
-//! Any difference gives exit status 1.
+//! operator retries it. A third is deleted from the queue, and its order waits until a repair brings it
+//! back. One dispatcher is paused until it has lost its leases. Meanwhile another one and a consumer
+//! are killed with SIGKILL. At the end, the ledger is compared with the shop's books. Any difference
+//! gives exit status 1.
 //!
 //! Read `producers.rs` for a producer, `consumer.rs` for a consumer, and `scenario.rs` for the rest.
 
@@ -20,6 +21,7 @@ mod gate;
 mod journal;
 mod ledger;
 mod lifecycle;
+mod loss;
 mod outbox;
 mod pause;
 mod producers;
@@ -51,7 +53,7 @@ use queue::Queue;
 use report::Report;
 use scratch::Scratch;
 
-/// Messages through outbox, queue and inbox to a ledger, despite a pause, two crashes and two gates.
+/// Messages through outbox, queue and inbox to a ledger, despite a loss, a pause, two crashes and two gates.
 #[derive(Debug, Parser)]
 struct Args {
     /// Orders of five events each; a merchant gets one credit per order [default: 200, or 2000 with --flood]

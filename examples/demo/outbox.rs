@@ -57,7 +57,8 @@ impl Outbox {
                 command.env_remove(name);
             }
         }
-        command.env("DATABASE_URL", &self.database_url).stdin(std::process::Stdio::null()).kill_on_drop(true);
+        command.env("DATABASE_URL", &self.database_url).env("CONSUMER_DATABASE_URL", &self.database_url);
+        command.stdin(std::process::Stdio::null()).kill_on_drop(true);
         command
     }
 

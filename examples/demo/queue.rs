@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use aws_sdk_sqs::Client;
+use aws_sdk_sqs::types::MessageSystemAttributeName::MessageGroupId;
 use aws_sdk_sqs::types::QueueAttributeName::{
     self, ApproximateNumberOfMessages, ApproximateNumberOfMessagesNotVisible, ContentBasedDeduplication, FifoQueue,
 };
@@ -15,6 +16,13 @@ pub(crate) struct Queue {
     pub(crate) url: String,
     /// `AWS_ENDPOINT_URL`.
     pub(crate) endpoint: String,
+}
+
+/// A message that the demo has received, so that no consumer gets it for now.
+pub(crate) struct Received {
+    pub(crate) aggregate_id: String,
+    pub(crate) body: String,
+    receipt_handle: String,
 }
 
 impl Queue {
@@ -31,6 +39,31 @@ impl Queue {
         let Self { client, url, .. } = self;
         client.delete_queue().queue_url(url).send().await.with_context(|| format!("cannot delete {url}"))?;
         Ok(())
+    }
+
+    /// Competes with the consumers for one message, for up to a second.
+    pub(crate) async fn receive(&self) -> Result<Option<Received>> {
+        let request = self.client.receive_message().queue_url(&self.url).wait_time_seconds(1);
+        let reply = request.message_system_attribute_names(MessageGroupId).send().await.context("cannot receive")?;
+        let Some(message) = reply.messages.unwrap_or_default().pop() else { return Ok(None) };
+
+        let aggregate_id = message.attributes.and_then(|mut attributes| attributes.remove(&MessageGroupId));
+        Ok(Some(Received {
+            aggregate_id: aggregate_id.context("a message has no group")?,
+            body: message.body.context("a message has no body")?,
+            receipt_handle: message.receipt_handle.context("a message has no receipt handle")?,
+        }))
+    }
+
+    /// Leaves it to the consumers.
+    pub(crate) async fn release(&self, message: Received) -> Result<()> {
+        let request = self.client.change_message_visibility().queue_url(&self.url).visibility_timeout(0);
+        request.receipt_handle(message.receipt_handle).send().await.map(drop).context("cannot release a message")
+    }
+
+    pub(crate) async fn delete_message(&self, message: Received) -> Result<()> {
+        let request = self.client.delete_message().queue_url(&self.url);
+        request.receipt_handle(message.receipt_handle).send().await.map(drop).context("cannot delete a message")
     }
 
     /// Waits until it holds nothing, in flight or not.

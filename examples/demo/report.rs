@@ -14,6 +14,7 @@ use crate::gate::Story;
 use crate::journal::{Entry, Latency};
 use crate::ledger::Ledger;
 use crate::lifecycle::{LIFECYCLE, POISON_SEQ, REJECTED_SEQ};
+use crate::loss::Loss;
 use crate::pause::Pause;
 use crate::scrape::Peaks;
 
@@ -34,14 +35,15 @@ pub(crate) struct Incidents {
     #[serde(flatten)]
     pub(crate) outbox: Side,
     pub(crate) inbox: Side,
+    pub(crate) loss: Loss,
     pub(crate) pause: Pause,
 }
 
 impl Incidents {
-    /// Whether a gate, a crash or the pause may have delayed the entry. Its own latency is no criterion.
+    /// Whether a gate, the loss, a crash or the pause may have delayed the entry. Its own latency is no criterion.
     fn disturb(&self, entry: &Entry) -> bool {
-        let Self { outbox, inbox, pause } = self;
-        let was_gated = [outbox, inbox].iter().any(|side| entry.aggregate_id == side.gate.aggregate_id);
+        let Self { outbox, inbox, loss, pause } = self;
+        let was_gated = [&outbox.gate, &inbox.gate, &loss.wait].iter().any(|it| entry.aggregate_id == it.aggregate_id);
 
         let stops = [outbox.kill.seconds, inbox.kill.seconds, pause.paused_seconds].map(Duration::from_secs_f64);
         was_gated || stops.into_iter().any(|stop| entry.booked() >= stop && entry.written() <= stop + RECOVERY)
@@ -62,7 +64,7 @@ pub(crate) struct Report {
     undisturbed: Latency,
     /// Of the messages that belong to a gated order, or were on their way during the recovery from a crash or the pause.
     disturbed: Latency,
-    /// The entries of the order that was gated in the inbox.
+    /// The entries of the order whose event was lost.
     one_order: Vec<Entry>,
     #[serde(flatten)]
     incidents: Incidents,
@@ -85,8 +87,8 @@ impl Report {
         let entries = board.entries().clone();
         let all = Latency::of(&entries);
         let (disturbed, undisturbed): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| incidents.disturb(entry));
-        let gated_order = &incidents.inbox.gate.aggregate_id;
-        let one_order = entries.iter().filter(|entry| entry.aggregate_id == *gated_order).cloned().collect();
+        let waiting_order = &incidents.loss.wait.aggregate_id;
+        let one_order = entries.iter().filter(|entry| entry.aggregate_id == *waiting_order).cloned().collect();
 
         let mut report = Self {
             orders: board.orders,
@@ -109,7 +111,7 @@ impl Report {
     }
 
     fn find_problems(&self, board: &Board) -> Vec<String> {
-        let Self { count, ledger, incidents: Incidents { outbox, inbox, .. }, .. } = self;
+        let Self { count, ledger, incidents: Incidents { outbox, inbox, loss, .. }, .. } = self;
         let told = board.committed.load(Ordering::Relaxed);
         let mut problems = count.problems();
         problems.extend(ledger.problems(count.delivered));
@@ -139,7 +141,7 @@ impl Report {
                 count.missing.iter().take(SHOWN).collect::<Vec<_>>()
             ),
         );
-        for (Side { kill, gate, dispatchers }, seq) in [(outbox, POISON_SEQ), (inbox, REJECTED_SEQ)] {
+        for (gate, seq) in [(&outbox.gate, POISON_SEQ), (&inbox.gate, REJECTED_SEQ), (&loss.wait, loss.seq)] {
             require(
                 gate.reached_seq == seq - 1,
                 format!("{} had reached event {} while it was gated", gate.aggregate_id, gate.reached_seq),
@@ -148,6 +150,8 @@ impl Report {
                 board.tracker().seq(&gate.aggregate_id) == LIFECYCLE.len() as i64,
                 format!("{} did not resume after its gate was resolved", gate.aggregate_id),
             );
+        }
+        for Side { kill, dispatchers, .. } in [outbox, inbox] {
             require(kill.leases_left > 0, format!("{} held no lease when it was killed", kill.name));
             for end in dispatchers.iter().filter(|end| !end.ok) {
                 require(false, format!("{} exited with {}", end.name, end.status));
@@ -180,17 +184,14 @@ impl Report {
     }
 
     fn one_order(&self) -> String {
+        let Loss { seq: lost_seq, wait, .. } = &self.incidents.loss;
         let line = |entry: &Entry| {
             let (written, booked) = (entry.written().as_secs_f64(), entry.booked().as_secs_f64());
-            let remark = if entry.seq == REJECTED_SEQ { ", after the operator's retry" } else { "" };
+            let remark = if entry.seq == *lost_seq { ", after the repair" } else { "" };
             format!("  {:<17}  enqueued at {written:5.2} s, booked at {booked:5.2} s{remark}", entry.event_type)
         };
         let lines: Vec<_> = self.one_order.iter().map(line).collect();
-        format!(
-            "The ledger's entries of {}, in their order:\n{}",
-            self.incidents.inbox.gate.aggregate_id,
-            lines.join("\n")
-        )
+        format!("The ledger's entries of {}, in their order:\n{}", wait.aggregate_id, lines.join("\n"))
     }
 
     fn line(&self) -> String {
@@ -203,7 +204,7 @@ impl Report {
     }
 
     fn table(&self) -> Table {
-        let Self { count, ledger, incidents: Incidents { outbox, inbox, pause }, .. } = self;
+        let Self { count, ledger, incidents: Incidents { outbox, inbox, loss, pause }, .. } = self;
         let mut table = Table::new();
         table.load_style(presets::UTF8_BORDERS_ONLY);
         let mut row = |name: &str, value: String| {
@@ -227,6 +228,15 @@ impl Report {
                 row(name, format!("p50 {p50_ms} ms, p99 {p99_ms} ms for {messages} {which}"));
             }
         }
+
+        let Loss { event_type, deleted_seconds, wait, .. } = loss;
+        row(
+            "queue loss",
+            format!(
+                "{event_type} of {}: deleted at {deleted_seconds:.1} s, repaired at {:.1} s, {} others delivered meanwhile",
+                wait.aggregate_id, wait.resolved_seconds, wait.others_meanwhile
+            ),
+        );
 
         let Pause { name, paused_seconds, resumed_seconds, leases } = pause;
         row(

@@ -9,6 +9,8 @@ use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions};
 use crate::board::Board;
 use crate::count::Count;
 use crate::fleet::{DISPATCHERS, Fleet, Kill};
+use crate::gate::Story;
+use crate::loss::Loss;
 use crate::outbox::Outbox;
 use crate::pause::Pause;
 use crate::producers::{Pace, Shop};
@@ -17,7 +19,7 @@ use crate::queue::Queue;
 use crate::relay::Relays;
 use crate::report::{Incidents, Report, Side};
 use crate::scrape::Scraper;
-use crate::{crashes, gate, journal, pause, producers, verify};
+use crate::{crashes, gate, journal, loss, pause, producers, verify};
 
 /// For the producers, the crashes and the checks.
 const CONNECTIONS: u32 = 12;
@@ -57,10 +59,10 @@ pub(crate) async fn run(
     board.say(&format!("three dispatchers and two consumers run; their logs are in {}", logs.display()));
 
     let course = async {
-        let ((), skipped, retried, (pause, dispatcher_kill), consumer_kill) = tokio::try_join!(
+        let ((), skipped, (retried, loss), (pause, dispatcher_kill), consumer_kill) = tokio::try_join!(
             producers::run(Shop { pool: pool.clone(), board: Arc::clone(&board) }, pace),
             gate::skip_unsendable(&outbox, &scraper, &board),
-            gate::retry_rejected(&inbox, &pool, &board),
+            disturb_inbox(&outbox, &inbox, &queue, &pool, &board),
             disturb_dispatchers(&dispatchers, &relays, &scraper, &pool, &board),
             crashes::of_consumer(&consumers, lock, &pool, &board),
         )?;
@@ -77,9 +79,9 @@ pub(crate) async fn run(
             board.say("waiting for the final scrape");
             prometheus.sees().await;
         }
-        anyhow::Ok((skipped, retried, pause, dispatcher_kill, consumer_kill))
+        anyhow::Ok((skipped, retried, loss, pause, dispatcher_kill, consumer_kill))
     };
-    let (skipped, retried, pause, dispatcher_kill, consumer_kill) = tokio::select! {
+    let (skipped, retried, loss, pause, dispatcher_kill, consumer_kill) = tokio::select! {
         // The processes come first: their error is the cause of all others.
         biased;
         error = dispatchers.unexpected_end() => Err(error),
@@ -102,12 +104,25 @@ pub(crate) async fn run(
     let count = Count::new(&rows, &board.tracker());
     pool.close().await;
 
-    let incidents = Incidents { outbox: sending, inbox: receiving, pause };
+    let incidents = Incidents { outbox: sending, inbox: receiving, loss, pause };
     let report = Report::new(&board, count, ledger, incidents, peaks, prometheus.map(|it| it.url));
     if report.problems.is_empty() {
         std::fs::remove_dir_all(&logs).with_context(|| format!("cannot remove {}", logs.display()))?;
     }
     Ok(report)
+}
+
+/// Loses one event, while the consumer rejects another. The repair comes last, since it would report that gate.
+async fn disturb_inbox(
+    outbox: &Outbox,
+    inbox: &Outbox,
+    queue: &Queue,
+    pool: &PgPool,
+    board: &Board,
+) -> Result<(Story, Loss)> {
+    let (retried, waiting) =
+        tokio::try_join!(gate::retry_rejected(inbox, pool, board), loss::cause(queue, inbox, pool, board))?;
+    Ok((retried, loss::repair(waiting, outbox, board).await?))
 }
 
 /// Shortly before half of the messages are sent, pauses one dispatcher and kills another.
