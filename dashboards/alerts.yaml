@@ -1246,15 +1246,20 @@ groups:
           console_url: *overview
 
       # Full and short comparisons are each overdue after three of their own intervals. The windows
-      # remember a process that has disappeared. `for` allows for the very first run.
+      # remember a process that has disappeared. `for` allows for the very first run. If no replica has
+      # the consumer's URL, the first term adds the label `variable`.
       - alert: OutboxReconcileStale
         expr: |
-          time() - max by (job, namespace, outbox, consumer) (
+          (
+            max by (job, namespace, outbox, consumer, variable) (outbox_reconcile_url_missing) > 0
+            unless ignoring (variable) max by (job, namespace, outbox, consumer) (outbox_reconcile_timestamp_seconds) > 0
+          )
+          or ignoring (variable) time() - max by (job, namespace, outbox, consumer) (
             max_over_time(outbox_reconcile_timestamp_seconds[1d])
           ) > 3 * max by (job, namespace, outbox, consumer) (
             last_over_time(outbox_reconcile_interval_seconds[1d]) > 0
           )
-          or time() - max by (job, namespace, outbox, consumer) (
+          or ignoring (variable) time() - max by (job, namespace, outbox, consumer) (
             max_over_time(outbox_reconcile_short_timestamp_seconds[1d])
           ) > 3 * (
             (
@@ -1273,6 +1278,9 @@ groups:
             {{ with $labels.outbox }}{{ . }}: {{ end }}
             {{- if eq $labels.job "outbox" }}Reconciliation{{ else }}{{ $labels.job }}{{ end }}
             has no recent verdict{{ with $labels.consumer }} on {{ . }}{{ end }}.
-          description: A lost message would go unnoticed. Check the process and its log.
+          description: >-
+            A lost message would go unnoticed.
+            {{ with $labels.variable }}Give the producer the URL of the consumer's database in {{ . }}.
+            {{- else }}Check the process and its log.{{ end }}
           runbook_url: docs/operations/runbook.md#outboxreconcilestale
           console_url: *overview

@@ -2053,6 +2053,30 @@ tests:
               runbook_url: docs/operations/runbook.md#outboxreconcilestale
               console_url: http://127.0.0.1:9470/
 
+  - name: a stale reconciliation names the variable that its URL is missing from, unless another replica has that
+    interval: 1m
+    input_series:
+      - {series: 'outbox_reconcile_url_missing{job="outbox", outbox="shop.public", variable=""}', values: '0x30'}
+      - {series: 'outbox_reconcile_url_missing{job="outbox", outbox="shop.public", consumer="bank.inbox", variable="BANK_DATABASE_URL"}', values: '1x30'}
+      - {series: 'outbox_reconcile_interval_seconds{job="outbox", outbox="shop.public", consumer="bank.inbox"}', values: '120x30'}
+      - {series: 'outbox_reconcile_timestamp_seconds{job="outbox", outbox="shop.public", consumer="bank.inbox"}', values: '0x30'}
+      - {series: 'outbox_reconcile_short_interval_seconds{job="outbox", outbox="shop.public", consumer="bank.inbox"}', values: '60x30'}
+      - {series: 'outbox_reconcile_short_timestamp_seconds{job="outbox", outbox="shop.public", consumer="bank.inbox"}', values: '0x30'}
+      - {series: 'outbox_reconcile_url_missing{job="mixed", instance="a", variable="BANK_DATABASE_URL"}', values: '1x30'}
+      - {series: 'outbox_reconcile_timestamp_seconds{job="mixed", instance="a"}', values: '0x30'}
+      - {series: 'outbox_reconcile_interval_seconds{job="mixed", instance="b"}', values: '120x30'}
+      - {series: 'outbox_reconcile_timestamp_seconds{job="mixed", instance="b"}', values: '60+60x30'}
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: OutboxReconcileStale
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: outbox, outbox: shop.public, consumer: bank.inbox, variable: BANK_DATABASE_URL}
+            exp_annotations:
+              summary: "shop.public: Reconciliation has no recent verdict on bank.inbox."
+              description: A lost message would go unnoticed. Give the producer the URL of the consumer's database in BANK_DATABASE_URL.
+              runbook_url: docs/operations/runbook.md#outboxreconcilestale
+              console_url: http://127.0.0.1:9470/
+
   - name: a reconciliation is stale if it fails, disappears or never starts
     interval: 1m
     input_series:

@@ -19,6 +19,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
+
 use self::candidates::Candidates;
 #[cfg(feature = "cli")]
 use self::histories::HistoryScan;
@@ -145,6 +147,12 @@ impl Reconciliation {
 
     pub(crate) async fn past_discards(&self) -> Result<PastDiscards, ReconcileError> {
         Box::pin(PastDiscards::read(&self.sides)).await
+    }
+
+    /// Leaves out the messages that were sent before this time, if there is one.
+    pub(crate) const fn sent_since(mut self, time: Option<DateTime<Utc>>) -> Self {
+        self.candidates.sent_since = time;
+        self
     }
 
     /// Compares only these messages. Their differences are then ordered only within a step.

@@ -15,6 +15,7 @@ pub(crate) mod checks;
 pub(crate) mod consumers;
 pub(crate) mod host;
 pub(crate) mod mistakes;
+pub(crate) mod overtaking;
 pub(crate) mod part;
 pub(crate) mod protection;
 mod receivers;

@@ -51,6 +51,8 @@ pub(crate) use install::{
     check_schema, install_guard, install_roles, migrate, migrate_consumer, migrate_inbox, require_apply,
     require_apply_for,
 };
+#[cfg(feature = "config-file")]
+pub(crate) use install::{wait_for_predecessors, waits_for_predecessors};
 pub(crate) use roles::RoleSet;
 #[cfg(feature = "config-file")]
 pub(crate) use roles::{Standing, extend_roles, responder_statement, standing};

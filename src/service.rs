@@ -15,7 +15,7 @@
 //! | install the tables | [`Service::migrate`] |
 //! | send, receive, purge and export metrics | [`Service::run`] |
 //! | use the application's own probes and recorder | `Service::health`, `Service::readiness` and `configure_recorder`, with the feature `monitoring` |
-//! | notice a message that a queue has lost | `reconcile-every` in the file, or [`Service::reconcile`] |
+//! | notice a message that a queue has lost | the default with the file, or else [`Service::reconcile`] |
 //! | store a provider's webhook | [`Service::receive`] |
 //! | test | [`Service::test`] |
 //! | tell errors apart | [`Error::kind`], [`HandlerError::kind`] |

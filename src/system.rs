@@ -119,6 +119,11 @@ impl System {
         links.collect()
     }
 
+    /// Whether a schedule compares this outbox with some inbox.
+    pub(crate) fn is_reconciled(&self, outbox: &Part) -> bool {
+        self.links().iter().any(|link| link.outbox.name() == outbox.name() && link.scheduling().is_some())
+    }
+
     /// The parts that the command works on. Never empty.
     pub(crate) fn selected(&self) -> Vec<&Part> {
         self.parts.iter().filter(|part| part.is_selected).collect()

@@ -10,7 +10,7 @@ pub enum Warning {
     /// RDS Multi-AZ and a read replica.
     Replication,
     /// Messages go through SQS or SNS, and no reconciliation is scheduled, or no outbox of the file feeds an
-    /// inbox's queue.
+    /// inbox's queue. For an outbox of the file, ignoring it turns the default schedule off.
     Reconciliation,
 }
 

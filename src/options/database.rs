@@ -173,6 +173,12 @@ impl DatabaseArgs {
         }
 
         self.url()?;
+        self.login_by_url()
+    }
+
+    /// Like [`login`](Self::login), but a missing URL fails only the attempts to connect.
+    #[cfg_attr(feature = "sqs", expect(clippy::unnecessary_wraps, reason = "it can fail without that feature"))]
+    pub(crate) fn login_by_url(&self) -> anyhow::Result<Login> {
         let args = self.clone();
         let login = Login::new(move || args.url().map_err(|error| sentence(&error).into()));
         let login = if self.is_in_application() { login.without_statement_logs() } else { login };
@@ -227,7 +233,7 @@ impl DatabaseArgs {
     }
 
     /// Whether a Rust service reads the file, and not the program.
-    pub(crate) const fn is_in_application(&self) -> bool {
+    const fn is_in_application(&self) -> bool {
         self.application.is_some()
     }
 

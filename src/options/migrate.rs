@@ -31,6 +31,11 @@ pub(crate) struct MigrateArgs {
     #[arg(long, requires = "inbox", value_name = "BOOL", value_parser = boolean)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) require_apply: Option<bool>,
+    /// With --inbox: `false` lets the inbox apply a message whose predecessor it lacks, as behind an SNS filter on
+    /// a header or the body, and ends the open waits. The inbox keeps this until you pass `true`
+    #[arg(long, requires = "inbox", value_name = "BOOL", value_parser = boolean)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) wait_for_predecessors: Option<bool>,
     /// In an outbox: the service's own handler applies this aggregate type, once and in order, without a copy
     /// in an inbox; repeatable. With --roles, this adds `PREFIX_handler`
     #[arg(long, conflicts_with_all = ["inbox", "consumer"], value_name = "AGGREGATE_TYPE", value_parser = name)]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use chrono::{DateTime, Utc};
+
 use super::ReconcileError;
 use super::consumer::{Lookup, Record, State};
 use super::discarded::PastDiscards;
@@ -45,11 +47,17 @@ pub(super) struct Candidates {
     unused: Scope,
     /// Empty unless the acknowledged ones are left out.
     pub(super) excusable: PastDiscards,
+    /// Set if what was sent earlier is left out.
+    pub(super) sent_since: Option<DateTime<Utc>>,
 }
 
 impl Candidates {
     pub(super) fn new(scope: &Scope) -> Self {
-        Self { unused: scope.clone(), excusable: PastDiscards::default() }
+        Self { unused: scope.clone(), excusable: PastDiscards::default(), sent_since: None }
+    }
+
+    fn is_too_early(&self, sent_at: Option<DateTime<Utc>>) -> bool {
+        sent_at.zip(self.sent_since).is_some_and(|(sent_at, since)| sent_at < since)
     }
 
     /// Returns the messages in scope by aggregate and id, and counts the others.
@@ -59,7 +67,7 @@ impl Candidates {
         batch: Batch,
         totals: &mut Totals,
     ) -> Result<Vec<Candidate>, ReconcileError> {
-        let mut selected = Self::recheck(sides, batch.unmatched, totals).await.map_err(ReconcileError::Producer)?;
+        let mut selected = self.recheck(sides, batch.unmatched, totals).await.map_err(ReconcileError::Producer)?;
         let owed = owed(sides, &batch.written).await.map_err(ReconcileError::Producer)?;
 
         for message in batch.written {
@@ -72,7 +80,7 @@ impl Candidates {
                 totals.discard(&message.event_type);
                 continue;
             }
-            if !is_in_scope(sides, &message) {
+            if !is_in_scope(sides, &message) || self.is_too_early(message.done_at) {
                 totals.pass_over(Reason::Filtered);
                 continue;
             }
@@ -103,7 +111,12 @@ impl Candidates {
     }
 
     /// Looks up records in the outbox: their messages may have been written since the scan passed.
-    async fn recheck(sides: &Sides, records: Vec<Record>, totals: &mut Totals) -> Result<Vec<Candidate>, StoreError> {
+    async fn recheck(
+        &self,
+        sides: &Sides,
+        records: Vec<Record>,
+        totals: &mut Totals,
+    ) -> Result<Vec<Candidate>, StoreError> {
         if records.is_empty() {
             return Ok(Vec::new());
         }
@@ -117,6 +130,7 @@ impl Candidates {
             }
             // It was created before it was recorded, and before the message with the next id.
             if record.recorded_at.is_some_and(|time| time < sides.at_consumer.since)
+                || self.is_too_early(record.recorded_at)
                 || (!is_id_taken && nearest.created_at.is_some_and(|time| time < sides.at_producer.since))
             {
                 totals.pass_over(Reason::Filtered);

@@ -232,7 +232,8 @@ impl Pair {
     ) -> Result<ShortComparison, ReconcileError> {
         let selection = progress.selection();
         let first_unread = selection.sent_after;
-        let mut reconciliation = self.start(stores).await?.excusing_acknowledged().await?.selecting(selection);
+        let reconciliation = self.start(stores).await?.excusing_acknowledged().await?;
+        let mut reconciliation = reconciliation.sent_since(progress.first_run_at).selecting(selection);
 
         let mut findings = Findings::default();
         while reconciliation.step_into(&mut findings).await? {

@@ -28,6 +28,9 @@ use super::report::Kind;
 use super::selection::{COMMIT_MARGIN, Selection};
 use crate::model::moment::Moment;
 
+/// The default interval of full comparisons.
+pub(crate) const FULL_INTERVAL: Duration = Duration::from_hours(24);
+
 /// The default interval of short comparisons.
 pub(crate) const SHORT_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -74,6 +77,10 @@ pub(crate) struct Progress {
     /// Version 0.8.0 stores none.
     #[serde(default)]
     pub(crate) coverage: Option<Coverage>,
+    /// Set for a default schedule, which leaves out what was sent earlier. That is no part of its coverage: nobody
+    /// has decided against those messages, so a repair stores them.
+    #[serde(default)]
+    pub(crate) first_run_at: Option<DateTime<Utc>>,
 }
 
 /// What the metrics say of the last full comparison.
@@ -121,6 +128,7 @@ impl Progress {
             last_short_at: None,
             inbox_place: None,
             coverage: None,
+            first_run_at: None,
         }
     }
 

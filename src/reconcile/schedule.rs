@@ -30,7 +30,7 @@ pub(crate) struct ScheduleKey {
 
 impl ScheduleKey {
     /// Keep the digest stable, or an upgrade starts each schedule anew.
-    pub(crate) fn new(pair: &Pair, timing: Timing, inbox: &InboxIdentity) -> Self {
+    pub(crate) fn new(pair: &Pair, timing: Timing, is_default: bool, inbox: &InboxIdentity) -> Self {
         let Scope { source, aggregates, aggregate_types, event_types, since, .. } = &pair.scope;
         let since = since.map(|since| match since {
             Moment::At(time) => json!(time),
@@ -42,6 +42,8 @@ impl ScheduleKey {
 
         let filters = (source, aggregates, aggregate_types, event_types, since, routes, taken_types);
         let description = json!([inbox.source, filters, timing.older_than, timing.full_every, timing.short_every]);
+        // A default schedule compares fewer messages than another with the same settings.
+        let description = if is_default { json!(["default", description]) } else { description };
         let digest_of = |value: &Value| BASE64_STANDARD.encode(Sha256::digest(value.to_string()));
         Self {
             digest: digest_of(&json!([description, inbox.place])),
@@ -95,6 +97,16 @@ pub(crate) async fn former_progress(
 
     let progress = json.and_then(|json| serde_json::from_str::<Progress>(&json).ok());
     Ok(progress.filter(|progress| progress.servers.consumer == servers.consumer))
+}
+
+/// When a default schedule first ran for this inbox. New routes or intervals make a new schedule, which must not
+/// forget a loss that its predecessor has found.
+pub(crate) async fn first_run(store: &Store, inbox: &InboxIdentity) -> Result<Option<DateTime<Utc>>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/reconcile/sql/schedule_first_run.sql", inbox.source, inbox.place);
+    match query.fetch_one(store.executor()).await {
+        Err(error) if is_refusal(&error) => Ok(None),
+        result => result.map_err(failed("read the first run of the schedule")),
+    }
 }
 
 fn is_refusal(error: &sqlx::Error) -> bool {

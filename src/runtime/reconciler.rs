@@ -6,6 +6,9 @@
 //!
 //! A process that cannot write to the producer's database keeps the progress in memory. So does one whose consumer
 //! has no inbox, since nothing else identifies a consumer for certain.
+//!
+//! A *default* schedule is one that nobody has asked for. It leaves out what was sent before its first run, so that an
+//! upgrade pages nobody for old differences.
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -19,7 +22,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use crate::display::sentence::{safe, with_causes};
-use crate::reconcile::pair::{Pair, Sighting, Stores, Verdict};
+use crate::model::moment::Moment;
+use crate::reconcile::pair::{InboxIdentity, Pair, Sighting, Stores, Verdict};
 use crate::reconcile::progress::{FullComparison, FullSummary, Progress, Timing};
 use crate::reconcile::schedule::{self, ScheduleKey};
 use crate::reconcile::{Coverage, Findings, Reason, ReconcileError};
@@ -53,6 +57,9 @@ pub(crate) struct Reconciler {
     pub(crate) full_every: Duration,
     /// `None` turns short comparisons off.
     pub(crate) short_every: Option<Duration>,
+    pub(crate) is_default: bool,
+    /// The variable for the consumer's URL, if the process has started without a valid one.
+    pub(crate) missing_variable: Option<String>,
 }
 
 /// Gets the result of each full comparison that this process runs.
@@ -62,6 +69,10 @@ pub(crate) type Reporter<'r> = &'r (dyn Fn(&Verdict) + Sync);
 type FullResult = (Verdict, Findings);
 
 impl Reconciler {
+    pub(crate) const fn new(pair: Pair, full_every: Duration, short_every: Option<Duration>) -> Self {
+        Self { pair, full_every, short_every, is_default: false, missing_variable: None }
+    }
+
     /// Runs until `stop`, whatever fails. A failure leaves the metrics of the last result in place.
     pub(crate) async fn run(&self, stop: &CancellationToken, report: Reporter<'_>) {
         let running = async {
@@ -102,7 +113,7 @@ impl Reconciler {
             } else if running_full.is_none() && result.is_none() && replica.finished_full.is_none() {
                 match replica.full_retry.filter(|retry| retry.at > Instant::now()) {
                     Some(retry) => next_turn = next_turn.min(retry.at),
-                    None => running_full = Some(self.compare_all(report).boxed()),
+                    None => running_full = Some(self.compare_all(replica.first_run_at(), report).boxed()),
                 }
             }
 
@@ -130,11 +141,16 @@ impl Reconciler {
     }
 
     /// The full comparison, on connections of its own. It fails unless it has a verdict.
-    async fn compare_all(&self, report: Reporter<'_>) -> Result<FullResult, ReconcileError> {
+    async fn compare_all(
+        &self,
+        sent_since: Option<DateTime<Utc>>,
+        report: Reporter<'_>,
+    ) -> Result<FullResult, ReconcileError> {
         let stores = self.pair.connect().await?;
         let comparing = async {
             self.pair.check_event_types(&stores).await?;
-            let mut reconciliation = self.pair.start(&stores).await?.excusing_acknowledged().await?;
+            let mut reconciliation =
+                self.pair.start(&stores).await?.excusing_acknowledged().await?.sent_since(sent_since);
 
             let mut findings = Findings::default();
             let mut logged_at = Instant::now();
@@ -196,6 +212,8 @@ struct EndedComparison {
 /// What one process knows of a schedule.
 struct Replica<'r> {
     reconciler: &'r Reconciler,
+    started_at: Instant,
+    has_reached_consumer: bool,
     /// Set once the consumer has responded, if it has an inbox.
     key: Option<ScheduleKey>,
     /// Set while it has the lease, as far as it knows.
@@ -212,9 +230,11 @@ struct Replica<'r> {
 }
 
 impl<'r> Replica<'r> {
-    const fn new(reconciler: &'r Reconciler) -> Self {
+    fn new(reconciler: &'r Reconciler) -> Self {
         Self {
             reconciler,
+            started_at: Instant::now(),
+            has_reached_consumer: false,
             key: None,
             lease_version: None,
             progress: None,
@@ -226,11 +246,17 @@ impl<'r> Replica<'r> {
         }
     }
 
+    /// `None` unless it is a default schedule.
+    fn first_run_at(&self) -> Option<DateTime<Utc>> {
+        self.progress.as_ref()?.first_run_at
+    }
+
     /// Returns when the next one is due.
     async fn take_turn(&mut self) -> Instant {
         let latest = Instant::now() + self.reconciler.turn_interval();
         let result = match self.reconciler.pair.connect().await {
             Ok(stores) => {
+                self.has_reached_consumer = true;
                 let result = self.work(&stores).await;
                 stores.close().await;
                 result
@@ -261,7 +287,8 @@ impl<'r> Replica<'r> {
         let Sighting { now, servers, inbox } = stores.look(declared_name).await?;
         let looked_at = Instant::now();
 
-        self.use_key(inbox.as_ref().map(|inbox| ScheduleKey::new(pair, timing, inbox)));
+        let is_default = self.reconciler.is_default;
+        self.use_key(inbox.as_ref().map(|inbox| ScheduleKey::new(pair, timing, is_default, inbox)));
         let has_lease = self.take_lease(producer).await?;
         if let (None, Some(key)) = (&self.progress, &self.key) {
             let former = schedule::former_progress(producer, key, &servers).await;
@@ -272,6 +299,9 @@ impl<'r> Replica<'r> {
         }
 
         let mut progress = self.progress.clone().unwrap_or_else(|| Progress::new(servers.clone(), now, timing));
+        if is_default && progress.first_run_at.is_none() {
+            progress.first_run_at = Some(self.find_first_run(producer, inbox.as_ref(), now).await?);
+        }
         progress.inbox_place = inbox.map(|inbox| inbox.place);
         progress.coverage = Some(Coverage::of(&pair.scope));
         if progress.note_servers(servers, now, timing) {
@@ -301,6 +331,19 @@ impl<'r> Replica<'r> {
 
         short.transpose()?;
         Ok(wait.and_then(|wait| looked_at.checked_add(wait)))
+    }
+
+    /// That of an earlier default schedule, or else the start of this process. The dispatcher has been sending since
+    /// then, however long the consumer took to respond.
+    async fn find_first_run(
+        &self,
+        producer: &Store,
+        inbox: Option<&InboxIdentity>,
+        now: DateTime<Utc>,
+    ) -> Result<DateTime<Utc>, ReconcileError> {
+        let own_start = Moment::Ago(self.started_at.elapsed()).resolve(now);
+        let Some(inbox) = inbox else { return Ok(own_start) };
+        Ok(schedule::first_run(producer, inbox).await.map_err(ReconcileError::Producer)?.unwrap_or(own_start))
     }
 
     /// Adds the full comparison that has ended since the last turn, if one has.
@@ -419,6 +462,9 @@ impl<'r> Replica<'r> {
         let last_short_at = self.progress.as_ref().and_then(|progress| progress.last_short_at);
         metrics::reconcile_scheduled(self.reconciler.full_every);
         metrics::short_comparisons(self.reconciler.short_every, last_short_at.map(|time| time.timestamp()));
+        if let Some(variable) = &self.reconciler.missing_variable {
+            metrics::consumer_url_missing(variable, !self.has_reached_consumer);
+        }
         let Some(progress) = &self.progress else { return };
 
         // Before the first full verdict, a zero would resolve an alert that an earlier schedule has raised.

@@ -37,6 +37,15 @@ pub(super) fn requirement_for(aggregate_types: &[String], is_required: bool) -> 
     aggregate_types.iter().map(step).collect::<Vec<_>>().concat()
 }
 
+/// PL/pgSQL that turns `--wait-for-predecessors` on or off.
+pub(super) fn waiting(is_waiting: bool) -> String {
+    format!(
+        "IF EXISTS (SELECT FROM outbox_identity WHERE waits_for_predecessors <> {is_waiting}) THEN
+    PERFORM outbox_set_waiting({is_waiting});
+END IF;\n"
+    )
+}
+
 /// Waits for long transactions as [`run`] does.
 pub(super) async fn change_requirement(pool: &PgPool, steps: &str) -> Result<(), MigrateError> {
     loop {

@@ -176,6 +176,20 @@ pub(crate) async fn require_apply_for(
     change_requirement(store, &schema::inbox::requirement_for(aggregate_types, is_required)).await
 }
 
+#[cfg(feature = "config-file")]
+pub(crate) async fn waits_for_predecessors(store: &Store) -> Result<bool, sqlx::Error> {
+    sqlx::query_file_scalar!("src/schema/sql/is_waiting.sql").fetch_one(store.executor()).await
+}
+
+/// Sets whether this inbox waits for a predecessor that it lacks (P10). Turning that off ends the open waits.
+#[cfg(feature = "config-file")]
+pub(crate) async fn wait_for_predecessors(store: &Store, is_waiting: bool) -> Result<(), MigrateError> {
+    if waits_for_predecessors(store).await? == is_waiting {
+        return Ok(());
+    }
+    change_requirement(store, &schema::inbox::waiting(is_waiting)).await
+}
+
 async fn change_requirement(store: &Store, steps: &str) -> Result<(), MigrateError> {
     if store.shares_backends().await? {
         return Err(MigrateError::Failed(needs_session().into()));

@@ -15,10 +15,13 @@ pub struct Script<'a> {
     schema: Option<&'a str>,
     allows_another: bool,
     requires_apply: Option<bool>,
+    waits_for_predecessors: Option<bool>,
     event_types: Option<&'a [String]>,
     required_types: &'a [String],
     waived_types: &'a [String],
     memberships: &'a [Membership],
+    optional_memberships: &'a [Membership],
+    are_roles_optional: bool,
 }
 
 /// A login, and a role that it is to have.
@@ -54,10 +57,13 @@ impl<'a> Script<'a> {
             schema,
             allows_another,
             requires_apply: None,
+            waits_for_predecessors: None,
             event_types: None,
             required_types: &[],
             waived_types: &[],
             memberships: &[],
+            optional_memberships: &[],
+            are_roles_optional: false,
         }
     }
 
@@ -65,6 +71,12 @@ impl<'a> Script<'a> {
     #[must_use]
     pub const fn require_apply(self, is_required: Option<bool>) -> Self {
         Self { requires_apply: is_required, ..self }
+    }
+
+    /// Makes [`inbox`](Self::inbox) set whether it waits for a predecessor that it lacks. `None` keeps the setting.
+    #[cfg(feature = "cli")]
+    pub(crate) const fn wait_for_predecessors(self, is_waiting: Option<bool>) -> Self {
+        Self { waits_for_predecessors: is_waiting, ..self }
     }
 
     /// Makes [`inbox`](Self::inbox) set the event types that it takes. `None` keeps them.
@@ -83,6 +95,12 @@ impl<'a> Script<'a> {
     #[cfg(feature = "cli")]
     pub(crate) const fn memberships(self, memberships: &'a [Membership]) -> Self {
         Self { memberships, ..self }
+    }
+
+    /// Also tries to grant these, and only warns of a failure. `are_roles_optional` extends that to the roles.
+    #[cfg(feature = "cli")]
+    pub(crate) const fn optional_memberships(self, memberships: &'a [Membership], are_roles_optional: bool) -> Self {
+        Self { optional_memberships: memberships, are_roles_optional, ..self }
     }
 
     /// Installs or upgrades an outbox.
@@ -121,6 +139,7 @@ impl<'a> Script<'a> {
             steps.insert(1, inbox::CHECK.to_owned());
             steps.push(inbox::MARK.to_owned());
             steps.extend(self.requires_apply.map(|is_required| inbox::requirement(is_required).to_owned()));
+            steps.extend(self.waits_for_predecessors.map(inbox::waiting));
             steps.extend(self.event_types.map(subscribe));
         }
 
@@ -134,12 +153,14 @@ impl<'a> Script<'a> {
         if let Some(prefix) = roles {
             let set = RoleSet::of(is_inbox, self.required_types);
             let names: Vec<_> = roles::names(prefix, set).iter().map(|name| literal(name)).collect();
-            steps.push(format!(include_str!("script/create_roles.sql"), roles = names.join(", ")));
-            steps.push(execute(&roles::with_prefix(prefix, set)));
+            let create = format!(include_str!("script/create_roles.sql"), roles = names.join(", "));
+            let set_up = [create, execute(&roles::with_prefix(prefix, set))].join("\n");
+            steps.push(if self.are_roles_optional { or_warn(&set_up) } else { set_up });
         }
         if !self.memberships.is_empty() {
             steps.push(grant(self.memberships));
         }
+        steps.extend(self.optional_memberships.chunks(1).map(|membership| or_warn(&grant(membership))));
 
         self.frame(defaults::OUTBOX, &steps.join("\n"))
     }
@@ -172,6 +193,11 @@ fn grant(memberships: &[Membership]) -> String {
     let roles: Vec<_> = memberships.iter().map(|membership| literal(&membership.role)).collect();
     let logins: Vec<_> = memberships.iter().map(|membership| literal(&membership.login)).collect();
     format!(include_str!("script/grant_logins.sql"), roles = roles.join(", "), logins = logins.join(", "))
+}
+
+/// Undoes the steps if they refuse, and turns their error into a warning.
+fn or_warn(steps: &str) -> String {
+    format!("BEGIN\n{steps}EXCEPTION WHEN raise_exception THEN\n    RAISE WARNING '%', SQLERRM;\nEND;\n")
 }
 
 fn subscribe(event_types: &[String]) -> String {

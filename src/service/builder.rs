@@ -40,6 +40,7 @@ pub struct Service {
     /// Each aggregate type with its destination. `None` stands for all types.
     pub(super) routes: Vec<(Option<String>, String)>,
     pub(super) own_types: BTreeSet<String>,
+    pub(super) disjoint_types: Vec<String>,
     pub(super) databases: BTreeMap<String, Database>,
     pub(super) queues: Vec<String>,
     #[cfg(feature = "sqs")]
@@ -86,6 +87,7 @@ impl Service {
             may_share_inbox: false,
             routes: Vec::new(),
             own_types: BTreeSet::new(),
+            disjoint_types: Vec::new(),
             databases: BTreeMap::new(),
             queues: Vec::new(),
             #[cfg(feature = "sqs")]
@@ -183,6 +185,16 @@ impl Service {
         self
     }
 
+    /// States that these aggregate types share no aggregate id, so that they may reach one inbox by different ways.
+    ///
+    /// There is no order between two queues or topics. So without this call, [`run`](Self::run) refuses such routes
+    /// to the service's own inbox, or to a consumer that it [reconciles](Self::reconcile) with. It cannot see what
+    /// other consumers read, unless the service uses `outbox.toml`.
+    pub fn disjoint_aggregate_ids(mut self, aggregate_types: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.disjoint_types.extend(aggregate_types.into_iter().map(Into::into));
+        self
+    }
+
     /// Passes the outbox's messages of this aggregate type to the service's own functions, without a
     /// copy in an inbox. They take effect once and in order, and reach no other consumer.
     ///
@@ -267,7 +279,8 @@ impl Service {
     }
 
     /// Compares the outbox with a consumer's inbox on a schedule, so that a message which is lost behind SQS or
-    /// SNS raises the alert `OutboxReconcileDifference`. Repeat it for more consumers.
+    /// SNS raises the alert `OutboxReconcileDifference`. Repeat it for more consumers. A service that reads
+    /// `outbox.toml` does that by default.
     ///
     /// ```
     /// # use ordered_outbox::service::{ReconcileSchedule, Service};
@@ -283,7 +296,8 @@ impl Service {
         self
     }
 
-    /// Turns off a warning of the start. Repeat it for another.
+    /// Turns off a warning of the start. Repeat it for another. With `outbox.toml`, [`Warning::Reconciliation`]
+    /// also turns off the default schedule, as the file's `ignore-warning` does.
     pub fn ignore_warning(mut self, warning: Warning) -> Self {
         self.ignored_warnings.push(warning);
         self

@@ -21,7 +21,8 @@ impl Service {
     ///
     /// With `outbox.toml`, it also does the rest of `outbox migrate --service`, such as granting roles to
     /// logins. An old replica with an old file calls it too, so it takes nothing away: no privilege, no
-    /// requirement and no event type. It logs what it leaves undone as a warning, with the command to run.
+    /// requirement and no event type. It changes `wait-for-predecessors` only if the file has that key. It logs what it
+    /// leaves undone as a warning, with the command to run.
     ///
     /// # Errors
     /// The database is unavailable, or a migration is pending that this login cannot apply.

@@ -98,7 +98,9 @@ impl Service {
             return section.check(self);
         }
 
-        self.routing()?;
+        if let Some(routing) = self.routing()? {
+            self.check_overtaking(routing.routes())?;
+        }
         if !self.has_routes() && self.inbox().is_none() {
             return Err("the service has nothing to run: add a function or a route".to_owned());
         }

@@ -10,11 +10,12 @@ use crate::model::setting::bare;
 use crate::publisher::{Destination, Routes};
 use crate::registry;
 use crate::runtime::host::{FIRST_HANDLE_OWN, Host, ServicePart};
+use crate::runtime::overtaking::{self, Way};
 use crate::runtime::reconciler::Reconciler;
 use crate::runtime::setup::{CONNECTIONS, Inflow, LeftTypes, Queues, Setup};
 use crate::store::Login;
 use crate::transport::inbox::{InboxName, Logins, members};
-use crate::transport::routing::{Routing, place};
+use crate::transport::routing::{Route, Routing, place};
 use crate::transport::{Kind, Transports, UNSUPPORTED};
 
 /// Reads a queue, a topic or an inbox as the program does. The error names `setting`.
@@ -59,6 +60,34 @@ impl Service {
         Routing::parse(&routes).map(Some)
     }
 
+    /// Refuses routes that reach one inbox by several ways, for the inboxes that the builder knows.
+    pub(super) fn check_overtaking(&self, routes: &[Route]) -> Result<(), String> {
+        let outbox = format!("{}.{}", self.name, self.own_outbox().schema);
+        let check = |inbox: &str, leads_there: &dyn Fn(&Way<'_>) -> bool| {
+            let mut ways = Vec::new();
+            for route in routes {
+                let Some(aggregate_type) = &route.aggregate_type else { continue };
+                let all = members(route.destination.as_str()).map(|destination| Way { aggregate_type, destination });
+                ways.extend(all.filter(leads_there).take(1));
+            }
+
+            let declaration = |types: &[&str]| format!("call `disjoint_aggregate_ids({types:?})`");
+            overtaking::refusal(&outbox, inbox, &ways, &self.disjoint_types, declaration).map_or(Ok(()), Err)
+        };
+
+        check("its own inbox", &|way| self.fills_own_inbox(way.destination))?;
+        self.schedules.iter().try_for_each(|it| check(&it.consumer, &|way| it.names(way.aggregate_type)))
+    }
+
+    fn fills_own_inbox(&self, destination: &str) -> bool {
+        match InboxName::parse(destination) {
+            Ok(InboxName { schema, database }) => {
+                self.inbox() == Some(schema) && database.is_none_or(|name| name == self.name)
+            }
+            Err(_) => self.queues.iter().any(|url| place(url).is_ok_and(|url| url == destination)),
+        }
+    }
+
     /// Under `outbox dev`, it has no routes.
     pub(super) fn outbox_setup(&self, is_dev: bool) -> Result<Setup, String> {
         #[cfg(feature = "config-file")]
@@ -95,7 +124,7 @@ impl Service {
     pub(super) fn reconcilers(&self) -> Result<Vec<Reconciler>, String> {
         #[cfg(feature = "config-file")]
         if let Some(section) = self.section() {
-            return section.reconcilers();
+            return section.reconcilers(self);
         }
 
         // Their metrics would replace each other.

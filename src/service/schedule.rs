@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::model::moment::Moment;
 use crate::model::setting;
 use crate::reconcile::pair::{DeclaredPair, Pair};
-use crate::reconcile::progress::SHORT_INTERVAL;
+use crate::reconcile::progress::{FULL_INTERVAL, SHORT_INTERVAL};
 use crate::reconcile::{FileLink, Scope};
 use crate::runtime::reconciler::Reconciler;
 use crate::store::Login;
@@ -36,7 +36,7 @@ impl ReconcileSchedule {
             login: Login::new(move || Ok(url.clone())).without_statement_logs(),
             inbox_schema: "inbox".to_owned(),
             scope: Scope::default(),
-            full_every: Duration::from_hours(24),
+            full_every: FULL_INTERVAL,
             short_every: Some(SHORT_INTERVAL),
         }
     }
@@ -74,6 +74,11 @@ impl ReconcileSchedule {
     pub const fn since(mut self, moment: Moment) -> Self {
         self.scope.since = Some(moment);
         self
+    }
+
+    /// Whether the consumer is stated to get this aggregate type.
+    pub(super) fn names(&self, aggregate_type: &str) -> bool {
+        self.scope.aggregate_types.contains(aggregate_type)
     }
 
     /// The routes that lead to the consumer.
@@ -129,6 +134,6 @@ impl ReconcileSchedule {
             scope,
             declared: Some(declared),
         };
-        Ok(Reconciler { pair, full_every: self.full_every, short_every: self.short_every })
+        Ok(Reconciler::new(pair, self.full_every, self.short_every))
     }
 }

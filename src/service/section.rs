@@ -25,8 +25,9 @@ use crate::runtime::setup::{LeftTypes, Setup};
 use crate::store::Login;
 use crate::system::file::{self, File};
 use crate::system::overlay::overlay;
+use crate::system::reconciling::{self, Scheduling};
 use crate::system::settings::{Setting, Settings};
-use crate::system::{Part, System, findings, reconciling};
+use crate::system::{Link, Part, System, findings};
 use crate::transport::{Kind, Transports};
 
 mod migration;
@@ -167,6 +168,9 @@ impl<'s> Section<'s> {
     /// Fails if the builder and the file contradict each other.
     pub(super) fn check(&self, service: &Service) -> Result<(), String> {
         findings::ensure_distinct(self.system).map_err(|error| error.to_string())?;
+        if let Some(problem) = findings::overtaking_routes(self.system).into_iter().next() {
+            return Err(safe(&problem.finding));
+        }
         if let Some(outbox) = self.outbox() {
             outbox.setting("require-apply-for").map_err(|error| error.to_string())?;
         }
@@ -178,6 +182,7 @@ impl<'s> Section<'s> {
             (!service.queues.is_empty(), "`receive_from`", "queue-url"),
             (service.databases.values().any(|database| !database.has_pool), "`database`", "database-url-env"),
             (!service.schedules.is_empty(), "`reconcile`", "reconcile-every"),
+            (!service.disjoint_types.is_empty(), "`disjoint_aggregate_ids`", "disjoint-aggregate-ids"),
             (service.settings.config.retention.is_some(), "`retention`", "retention"),
             (!service.own_types.iter().all(is_in_file), "`handle_own`", "require-apply-for"),
             (service.outbox.as_ref().map(|outbox| &*outbox.schema) != outbox_schema, "`outbox`", "schema"),
@@ -231,9 +236,11 @@ impl<'s> Section<'s> {
         Ok(Setup { left_types: LeftTypes::None, ..setup(service, inbox, &[], !is_dev)? })
     }
 
-    pub(super) fn reconcilers(&self) -> Result<Vec<Reconciler>, String> {
+    pub(super) fn reconcilers(&self, service: &Service) -> Result<Vec<Reconciler>, String> {
         let links = self.system.links();
-        let own = links.iter().filter(|link| link.outbox.is_selected);
+        let declines_default = service.ignored_warnings.contains(&Warning::Reconciliation);
+        let is_declined = |link: &Link<'_>| declines_default && link.scheduling() == Some(Scheduling::Default);
+        let own = links.iter().filter(|link| link.outbox.is_selected && !is_declined(link));
         let reconcilers = own.filter_map(|link| link.reconciler(self.system).transpose());
         reconcilers.collect::<Result<_, _>>().map_err(|error| safe(&error.to_string()))
     }
@@ -242,7 +249,7 @@ impl<'s> Section<'s> {
     pub(super) async fn warn_of_findings(&self, service: &Service) {
         let mut checks = [findings::of_file(self.system), findings::shared_sources(self.system)].concat();
         if !service.ignored_warnings.contains(&Warning::Reconciliation) {
-            checks.extend(reconciling::uncompared(self.system));
+            checks.extend(reconciling::unfed_queues(self.system));
         }
         for part in self.system.selected() {
             checks.extend(self.check_program(service, part));

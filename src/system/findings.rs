@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::reconciling::{ScheduleArgs, discarding_problem};
-use super::{Part, System, unused_keys};
+use super::{Link, Part, System, unused_keys};
 use crate::display::sentence::sentence;
 use crate::inbox::subscription::{self, Subscription};
-use crate::input::values::{Span, bare};
+use crate::input::values::{Span, bare, boolean};
 use crate::model::check::{Check, State};
 use crate::model::event_type::unversioned;
 use crate::options::usage::BadUsage;
+use crate::reconcile::progress::FULL_INTERVAL;
+use crate::runtime::overtaking::{self, Way};
 use crate::store::Store;
 use crate::transport::Kind;
-use crate::transport::inbox::InboxName;
+use crate::transport::inbox::{InboxName, members};
 use crate::{inspect, schema};
 
 /// An outbox with more unconsumed types names only the first ones.
@@ -24,10 +26,29 @@ pub(crate) fn of_file(system: &System) -> Vec<Check> {
         if part.is_inbox() {
             [sources(system, part), literal_variables(part)].concat()
         } else {
-            [routes(system, part), listed_required_types(part), schedule(part).into_iter().collect()].concat()
+            [routes(system, part), listed_required_types(part), schedule(system, part).into_iter().collect()].concat()
         }
     };
-    system.selected().into_iter().flat_map(findings).chain(unused_keys::checks(system)).collect()
+    let of_parts = system.selected().into_iter().flat_map(findings);
+    of_parts.chain(overtaking_routes(system)).chain(unused_keys::checks(system)).collect()
+}
+
+/// A problem for each outbox that reaches one inbox by several ways, if either is selected.
+pub(crate) fn overtaking_routes(system: &System) -> Vec<Check> {
+    let problem = |Link { outbox, inbox, destinations, .. }: &Link<'_>| {
+        let mut ways = Vec::new();
+        for route in &outbox.routes {
+            let Some(aggregate_type) = &route.aggregate_type else { continue };
+            let to_inbox = members(&route.destination).filter(|destination| destinations.contains(destination));
+            ways.extend(to_inbox.map(|destination| Way { aggregate_type, destination }));
+        }
+
+        let declaration =
+            |types: &[&str]| format!("set `disjoint-aggregate-ids = {types:?}` in [service.{}.outbox]", outbox.service);
+        let refusal = overtaking::refusal(&outbox.name(), &inbox.name(), &ways, outbox.disjoint_types(), declaration)?;
+        Some(Check::new("order", State::Problem, refusal))
+    };
+    system.links().iter().filter(|link| link.outbox.is_selected || link.inbox.is_selected).filter_map(problem).collect()
 }
 
 fn sources(system: &System, part: &Part) -> Vec<Check> {
@@ -80,14 +101,20 @@ fn literal_variables(inbox: &Part) -> Vec<Check> {
 }
 
 /// A message that is lost and then purged leaves no trace, so each must be reconciled before its purge.
-fn schedule(outbox: &Part) -> Option<Check> {
-    let ScheduleArgs { every, older_than, .. } = outbox.options().ok()?;
+fn schedule(system: &System, outbox: &Part) -> Option<Check> {
+    let ScheduleArgs { every, short_every, older_than, .. } = outbox.options().ok()?;
     let retention = Span::any(outbox.setting("retention").ok()??).ok()?;
-    (every?.0.saturating_add(older_than.0) >= retention.0).then(|| {
-        let finding = format!(
-            "{} can purge a lost message before it is reconciled: raise `retention`, or lower `reconcile-every`",
-            outbox.name()
-        );
+    let (interval, key) = match (every, short_every.0) {
+        (Some(every), _) => (every.0, "reconcile-every"),
+        _ if !system.is_reconciled(outbox) => return None,
+        (None, Some(short_every)) => (short_every, "reconcile-older-than"),
+        (None, None) => (FULL_INTERVAL, "reconcile-every"),
+    };
+
+    (interval.saturating_add(older_than.0) >= retention.0).then(|| {
+        let name = outbox.name();
+        let finding =
+            format!("{name} can purge a lost message before it is reconciled: raise `retention`, or lower `{key}`");
         Check::new("schedule", State::Warning, finding)
     })
 }
@@ -209,10 +236,12 @@ pub(crate) async fn of_databases(system: &System) -> Vec<Check> {
     checks
 }
 
-/// How the inbox's event types or its requirement differ from the file.
+/// How the inbox's event types or its other stored settings differ from the file.
 pub(crate) async fn stored_settings(inbox: &Part, store: &Store) -> anyhow::Result<Option<Check>> {
     let taken = subscription::read(store).await?;
     let knows_requirement = inbox.setting("require-apply").is_ok();
+    // A variable that is not set here can have any value.
+    let wants_waiting = inbox.setting("wait-for-predecessors").ok().map(|text| text.map(boolean) != Some(Ok(false)));
     let wanted = Subscription::new(inbox.event_types());
     let difference = if !taken.covers(&wanted) || taken.takes_all() != wanted.takes_all() {
         "takes other event types"
@@ -220,6 +249,8 @@ pub(crate) async fn stored_settings(inbox: &Part, store: &Store) -> anyhow::Resu
         && crate::inbox::requires_apply(store).await? != inbox.inbox.as_ref().is_some_and(|it| it.requires_apply)
     {
         "has another `require-apply`"
+    } else if wants_waiting == Some(!schema::waits_for_predecessors(store).await?) {
+        "has another `wait-for-predecessors`"
     } else {
         let finding = format!(
             "{} also takes {}: add that to the file, or name each of the other types in {}",

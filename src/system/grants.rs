@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::reconciling::Scheduling;
 use super::{Part, System};
 use crate::options::migrate::RoleArgs;
 use crate::options::usage::BadUsage;
@@ -16,6 +17,10 @@ const INBOX_SERVICE: &[&str] = &["handler", "receiver", "dispatcher", "housekeep
 pub(crate) struct Grants {
     pub(crate) prefix: RolePrefix,
     pub(crate) memberships: Vec<Membership>,
+    /// Those for default schedules. The producer's login may not exist on this server, which fails no migration.
+    pub(crate) optional_memberships: Vec<Membership>,
+    /// Nothing but those needs the roles, so the migration also succeeds if it cannot create them.
+    pub(crate) are_roles_optional: bool,
 }
 
 impl Grants {
@@ -29,7 +34,7 @@ impl Grants {
         if self.needs_responder() {
             statements.push(schema::responder_statement(store.pool(), &self.prefix).await?);
         }
-        statements.extend(self.memberships.iter().map(Membership::statement));
+        statements.extend(self.memberships.iter().chain(&self.optional_memberships).map(Membership::statement));
         Ok(statements)
     }
 }
@@ -60,8 +65,15 @@ impl RoleArgs {
         add(&self.operator_login, if is_inbox { &["operator", "receiver"] } else { &["operator"] });
         add(&self.responder_login, &["responder"]);
 
+        let optional = &of_default_schedules(system, part) - &wanted;
+        let are_roles_optional = !wants_roles && self.roles.is_none() && wanted.is_empty();
+
         let prefix = match self.roles.flatten() {
             Some(prefix) => prefix,
+            None if are_roles_optional => match derived_prefix(system, part) {
+                Ok(prefix) if !optional.is_empty() => prefix,
+                _ => return Ok(None),
+            },
             None if system.has_file && !wanted.is_empty() => derived_prefix(system, part)?,
             None if !wants_roles && wanted.is_empty() => return Ok(None),
             None if system.selected().len() == 1 => RolePrefix::default(),
@@ -72,8 +84,10 @@ impl RoleArgs {
                 )));
             }
         };
-        let memberships = wanted.into_iter().map(|(login, role)| Membership { role: prefix.of(role), login });
-        Ok(Some(Grants { memberships: memberships.collect(), prefix }))
+        let membership = |(login, role)| Membership { role: prefix.of(role), login };
+        let [memberships, optional_memberships] =
+            [wanted, optional].map(|set| set.into_iter().map(membership).collect());
+        Ok(Some(Grants { prefix, memberships, optional_memberships, are_roles_optional }))
     }
 }
 
@@ -81,7 +95,7 @@ impl RoleArgs {
 fn of_producers(system: &System, inbox: &Part) -> Result<BTreeSet<(String, &'static str)>, BadUsage> {
     let mut wanted = BTreeSet::new();
     for link in system.links().iter().filter(|link| link.inbox.name() == inbox.name()) {
-        let reconciles = link.outbox.has_setting("reconcile-every");
+        let reconciles = link.scheduling() == Some(Scheduling::Explicit);
         if !link.is_direct() && !reconciles {
             continue;
         }
@@ -90,6 +104,13 @@ fn of_producers(system: &System, inbox: &Part) -> Result<BTreeSet<(String, &'sta
         wanted.extend(reconciles.then(|| (login.to_owned(), "reader")));
     }
     Ok(wanted)
+}
+
+/// The logins of the services that reconcile with this inbox by default, unless a variable that is not set hides them.
+fn of_default_schedules(system: &System, inbox: &Part) -> BTreeSet<(String, &'static str)> {
+    let mut links = system.links();
+    links.retain(|link| link.inbox.name() == inbox.name() && link.scheduling() == Some(Scheduling::Default));
+    links.iter().filter_map(|link| Some((link.outbox.setting("login").ok()??.to_owned(), "reader"))).collect()
 }
 
 /// `SERVICE_SCHEMA`, since roles are shared by all databases of a server.

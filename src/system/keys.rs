@@ -59,10 +59,24 @@ pub(super) fn levels(key: &str) -> &'static [Level] {
         "heal-limit" | "reconcile-every" | "reconcile-short-every" | "reconcile-since" | "reconcile-older-than" => {
             &[Top, Service, Outbox]
         }
-        "schema" | "source" | "kafka-debezium" | "order-guard" | "another" | "require-apply-for"
-        | "waive-apply-for" | "destination" => &[Outbox],
-        "event-type" | "kafka-topic" | "kafka-group" | "kafka-start-at" | "kafka-id-header" | "kafka-content-type"
-        | "require-apply" | "subscribed-to" => &[Inbox],
+        "schema"
+        | "source"
+        | "kafka-debezium"
+        | "order-guard"
+        | "another"
+        | "require-apply-for"
+        | "waive-apply-for"
+        | "destination"
+        | "disjoint-aggregate-ids" => &[Outbox],
+        "event-type"
+        | "kafka-topic"
+        | "kafka-group"
+        | "kafka-start-at"
+        | "kafka-id-header"
+        | "kafka-content-type"
+        | "require-apply"
+        | "subscribed-to"
+        | "wait-for-predecessors" => &[Inbox],
         "queue-url" | "route" | "webhook" | "embedded-handler" | "roles" | "to" => &[Outbox, Inbox],
         _ => &[Top, Service, Outbox, Inbox],
     }
@@ -124,6 +138,10 @@ pub(super) fn all(level: Level) -> BTreeMap<String, Key> {
             .long("destination")
             .value_parser(place)
             .help("Send all messages to this service, SQS queue URL, SNS topic ARN, kafka:TOPIC or inbox:SCHEMA"),
+        Arg::new("disjoint-aggregate-ids")
+            .long("disjoint-aggregate-ids")
+            .action(ArgAction::Append)
+            .help("Aggregate types that share no aggregate id, and so may reach one inbox by different ways; an array"),
         Arg::new("subscribed-to")
             .long("subscribed-to")
             .action(ArgAction::Append)

@@ -149,6 +149,11 @@ impl Part {
         written(&self.settings, "require-apply-for")
     }
 
+    /// The aggregate types of an outbox that are declared to share no aggregate id.
+    pub(crate) fn disjoint_types(&self) -> &[String] {
+        written(&self.settings, "disjoint-aggregate-ids")
+    }
+
     /// Empty for an outbox, and for an inbox that takes all.
     pub(crate) fn event_types(&self) -> &[String] {
         self.inbox.as_ref().map_or(&[], |inbox| &inbox.event_types)

@@ -16,7 +16,7 @@ use crate::options::database::consumer_login;
 use crate::options::dispatch::WarningArgs;
 use crate::reconcile::Scope;
 use crate::reconcile::pair::{DeclaredPair, Pair};
-use crate::reconcile::progress::SHORT_INTERVAL;
+use crate::reconcile::progress::{FULL_INTERVAL, SHORT_INTERVAL};
 use crate::runtime::reconciler::Reconciler;
 use crate::store::Login;
 use crate::transport::Kind;
@@ -24,13 +24,14 @@ use crate::transport::Kind;
 /// How a service reconciles its outbox with its consumers. Only the file has these keys.
 #[derive(Args, Debug)]
 pub(crate) struct ScheduleArgs {
-    /// Let the service compare all of its outbox with each of its inboxes at this interval
+    /// Let the service compare all of its outbox with each of its inboxes at this interval [default: 1d for an
+    /// inbox behind SQS or SNS, from the first run on]
     #[arg(long = "reconcile-every", value_name = "DURATION", value_parser = Span::positive)]
     pub(crate) every: Option<Span>,
     /// In between, compare the recently sent and the missing messages at this interval; `off` disables that
     #[arg(long = "reconcile-short-every", value_name = "DURATION", value_parser = SpanOrOff::positive)]
     #[arg(default_value_t = SpanOrOff(Some(SHORT_INTERVAL)))]
-    short_every: SpanOrOff,
+    pub(crate) short_every: SpanOrOff,
     /// Reconcile only messages created since this time or within this duration
     #[arg(long = "reconcile-since", value_name = "TIME|DURATION", value_parser = moment)]
     pub(crate) since: Option<Moment>,
@@ -40,18 +41,61 @@ pub(crate) struct ScheduleArgs {
     pub(crate) older_than: Span,
 }
 
+/// Why an outbox is compared with an inbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scheduling {
+    /// The outbox has `reconcile-every`.
+    Explicit,
+    /// Nothing else shows that SQS or SNS has lost an aggregate's last message. Nobody has asked for this schedule,
+    /// so whatever it lacks must not fail a migration.
+    Default,
+}
+
 impl Link<'_> {
-    /// `None` if the outbox has no schedule.
+    /// `None` if no schedule compares the two.
+    pub(crate) fn scheduling(&self) -> Option<Scheduling> {
+        if self.outbox.has_setting("reconcile-every") {
+            return Some(Scheduling::Explicit);
+        }
+        let can_lose = self.destinations.iter().copied().any(is_queue_or_topic);
+        (can_lose && !is_ignored(self.outbox)).then_some(Scheduling::Default)
+    }
+
+    /// `None` if no schedule compares the two.
     pub(crate) fn reconciler(&self, system: &System) -> anyhow::Result<Option<Reconciler>> {
-        let ScheduleArgs { every: Some(every), short_every, since, older_than } = self.outbox.options()? else {
-            return Ok(None);
+        let Some(scheduling) = self.scheduling() else { return Ok(None) };
+        let ScheduleArgs { every, short_every, since, older_than } = self.outbox.options()?;
+
+        // Delivery needs no URL of the consumer. Without one, the comparisons fail, which raises an alert.
+        let database = &self.inbox.database;
+        let (consumer, missing_variable) = match consumer_login(database) {
+            Ok(login) => (login, None),
+            Err(error) => {
+                let problem = sentence(&error);
+                let login = database.login_by_url().unwrap_or_else(|_| Login::new(move || Err(problem.clone().into())));
+                (login.without_schema_fallback(), Some(database.url_variable().to_owned()))
+            }
         };
-        let pair = self.pair(system, Scope { since, older_than: older_than.0, ..Scope::default() }, false)?;
-        Ok(Some(Reconciler { pair, full_every: every.0, short_every: short_every.0 }))
+
+        let scope = Scope { since, older_than: older_than.0, ..Scope::default() };
+        Ok(Some(Reconciler {
+            pair: self.pair_with(consumer, system, scope, false)?,
+            full_every: every.map_or(FULL_INTERVAL, |every| every.0),
+            short_every: short_every.0,
+            is_default: scheduling == Scheduling::Default,
+            missing_variable,
+        }))
     }
 
     /// What `scope` leaves open comes from the file. `is_filtered`: the user's own selection may match nothing.
-    pub(crate) fn pair(&self, system: &System, mut scope: Scope, is_filtered: bool) -> anyhow::Result<Pair> {
+    #[cfg(feature = "cli")]
+    pub(crate) fn pair(&self, system: &System, scope: Scope, is_filtered: bool) -> anyhow::Result<Pair> {
+        // If both URLs are missing, the error names the producer's.
+        self.outbox.database.login()?;
+        self.pair_with(consumer_login(&self.inbox.database)?, system, scope, is_filtered)
+    }
+
+    fn pair_with(&self, consumer: Login, system: &System, mut scope: Scope, is_filtered: bool) -> anyhow::Result<Pair> {
         let Self { outbox, inbox, .. } = self;
         let mut routed_types = BTreeSet::new();
         if scope.aggregate_types.is_empty() {
@@ -63,15 +107,6 @@ impl Link<'_> {
         }
 
         let producer = outbox.database.login()?;
-        let consumer = match consumer_login(&inbox.database) {
-            // A service starts without its consumer's URL. Its comparisons then fail, which raises an alert.
-            Err(error) if system.database.is_in_application() => {
-                let problem = sentence(&error);
-                Login::new(move || Err(problem.clone().into()))
-            }
-            login => login?,
-        };
-
         let producers = system.links().iter().filter(|other| other.inbox.name() == inbox.name()).count();
         let declared = DeclaredPair {
             outbox: outbox.name(),
@@ -98,9 +133,9 @@ pub(super) fn discarding_problem(inbox: &Part) -> String {
     )
 }
 
-/// Warns of each selected consumer behind SQS or SNS that no schedule compares.
-pub(crate) fn uncompared(system: &System) -> Vec<Check> {
-    [unscheduled(system), unfed_queues(system)].concat()
+/// A variable that is not set hides the kind.
+fn is_queue_or_topic(name: &str) -> bool {
+    Kind::of(name).map_or(name.contains("${"), |kind| kind.traits().needs_reconciliation)
 }
 
 fn is_ignored(part: &Part) -> bool {
@@ -109,9 +144,6 @@ fn is_ignored(part: &Part) -> bool {
 
 /// Warns of each queue that no outbox of the file feeds. Delivery needs no such link, but a reconciliation does.
 pub(crate) fn unfed_queues(system: &System) -> Vec<Check> {
-    // A variable that is not set hides the kind.
-    let is_queue_or_topic =
-        |name: &str| Kind::of(name).map_or(name.starts_with("${"), |kind| kind.traits().needs_reconciliation);
     let senders: Vec<_> = system.outboxes().filter(|outbox| outbox.destinations().any(is_queue_or_topic)).collect();
     if senders.is_empty() {
         return Vec::new();
@@ -134,32 +166,6 @@ pub(crate) fn unfed_queues(system: &System) -> Vec<Check> {
         }
     }
     checks
-}
-
-/// Warns of each selected way through SQS or SNS that has no schedule.
-fn unscheduled(system: &System) -> Vec<Check> {
-    // A variable that is not set hides the kind. An inbox that names it too reads a queue.
-    let is_queue_or_topic = |name: &&str| Kind::of(name).is_none_or(|kind| kind.traits().needs_reconciliation);
-
-    let mut links = system.links();
-    links.retain(|Link { outbox, inbox, destinations, .. }| {
-        (outbox.is_selected || inbox.is_selected)
-            && destinations.iter().any(is_queue_or_topic)
-            && !outbox.has_setting("reconcile-every")
-            && !is_ignored(outbox)
-            && !is_ignored(inbox)
-    });
-
-    let warning = |Link { outbox, inbox, .. }: &Link<'_>| {
-        Warning::Reconciliation.check(&format!(
-            "{} sends to {} through SQS or SNS, and no reconciliation is scheduled, so a message that is lost there \
-             goes unnoticed: set `reconcile-every = \"1d\"` for service {}",
-            outbox.name(),
-            inbox.name(),
-            outbox.service
-        ))
-    };
-    links.iter().map(warning).collect()
 }
 
 /// Warns of each schedule of a selected outbox that could not compare, with this process's variables.

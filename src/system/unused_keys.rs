@@ -44,7 +44,7 @@ enum Need {
     SourceTopic,
     /// An inbox of the file gets its messages.
     Consumer,
-    /// A consumer, and `reconcile-every`.
+    /// A consumer that a schedule compares.
     Schedule,
 }
 
@@ -83,11 +83,11 @@ impl Need {
             Self::Kafka => sends_to(Kind::Kafka) || reads_topics,
             Self::SourceQueue => part.inbox.as_ref().is_some_and(|inbox| !inbox.queues.is_empty()),
             Self::SourceTopic => reads_topics,
-            Self::Consumer if part.is_inbox() => false,
+            Self::Consumer | Self::Schedule if part.is_inbox() => false,
             Self::Consumer => {
                 has_hidden_destination(part) || part.destinations().any(|to| !system.readers(part, to).is_empty())
             }
-            Self::Schedule => part.has_setting("reconcile-every") && Self::Consumer.is_met_by(part, system),
+            Self::Schedule => has_hidden_destination(part) || system.is_reconciled(part),
         }
     }
 
@@ -105,7 +105,7 @@ impl Need {
             Self::SourceQueue => "an inbox with a `queue-url`",
             Self::SourceTopic => "an inbox with a `kafka-topic`",
             Self::Consumer => "an outbox that sends to an inbox of the file",
-            Self::Schedule => "an outbox that has `reconcile-every`, and sends to an inbox of the file",
+            Self::Schedule => "an outbox that is reconciled with an inbox of the file",
         }
     }
 }

@@ -532,6 +532,12 @@ const RECONCILE_SHORT_INTERVAL: Metric = own(
     &[],
     "Interval between short comparisons; 0 if they are off",
 );
+const RECONCILE_URL_MISSING: Metric = own(
+    "outbox_reconcile_url_missing",
+    Kind::Gauge,
+    &[Label { name: "variable", values: Values::Known(&[]) }],
+    "1 while a schedule lacks a valid URL of its consumer's database in this variable",
+);
 
 /// The metrics of version 0.2.0. The length is part of the type, so newer ones are only in
 /// [`CATALOG`].
@@ -602,6 +608,7 @@ pub const CATALOG: &[Metric] = &[
     RECONCILE_INTERVAL,
     RECONCILE_SHORT_AT,
     RECONCILE_SHORT_INTERVAL,
+    RECONCILE_URL_MISSING,
     MESSAGES,
     PARKED_MESSAGES,
     OLDEST_PENDING,

@@ -13,6 +13,7 @@ mod discards;
 mod inputs;
 mod logins;
 mod unused_keys;
+mod wait_setting;
 
 const FILE: &str = r#"
 listen = "off"

@@ -3,6 +3,7 @@
 mod aws;
 mod batches;
 mod crashes;
+mod default_schedule;
 mod embedded;
 mod failures;
 mod file;
@@ -14,6 +15,7 @@ mod helpers;
 mod log;
 mod migration;
 mod monitoring;
+mod overtaking;
 mod pipeline;
 mod pool;
 mod protection;

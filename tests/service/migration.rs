@@ -230,3 +230,19 @@ async fn an_existing_inbox_of_another_handler_gets_no_requirement() {
         assert_eq!(deployment.app.texts(requiring).await, ["inbox.outbox"]);
     }
 }
+
+#[tokio::test]
+async fn only_a_file_with_the_key_changes_the_wait_for_predecessors() {
+    let deployment = Deployment::new().await;
+    let is_waiting =
+        async || deployment.app.texts("SELECT waits_for_predecessors::text FROM inbox.outbox_identity").await;
+
+    assert_eq!(deployment.migrate(&deployment.file("", "wait-for-predecessors = false")).await, "");
+    assert_eq!(is_waiting().await, ["false"]);
+
+    assert_has(&deployment.migrate(&deployment.file("", "")).await, "has another `wait-for-predecessors`");
+    assert_eq!(is_waiting().await, ["false"]);
+
+    assert_eq!(deployment.migrate(&deployment.file("", "wait-for-predecessors = true")).await, "");
+    assert_eq!(is_waiting().await, ["true"]);
+}

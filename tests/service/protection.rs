@@ -144,7 +144,7 @@ async fn a_routed_type_without_messages_is_not_doubted() {
 async fn delivery_goes_on_without_the_consumers_database() {
     let (app, queue) = tokio::join!(App::new(), Queue::fifo());
     let missing_database = producer(&app, &queue).reconcile(often(&format!("{}_gone", app.database.url())));
-    let missing_variable = Service::new("shop", app.pool.clone()).config_text(&file(&queue, "reconcile-every = '1d'"));
+    let missing_variable = Service::new("shop", app.pool.clone()).config_text(&file(&queue, ""));
 
     for (service, cause) in [(missing_database, "_gone"), (missing_variable.unwrap(), "BANK_DATABASE_URL is not set")] {
         let (log, _logging) = Log::start();
@@ -183,31 +183,13 @@ async fn a_service_on_sqs_warns_unless_a_reconciliation_is_scheduled_recorded_or
     let with_file = |keys| Service::new("shop", app.pool.clone()).config_text(&file(&queue, keys)).unwrap();
 
     assert_eq!(warnings(producer(&app, &queue)).await, 1);
-    assert_eq!(warnings(with_file("")).await, 1);
+    assert_eq!(warnings(with_file("")).await, 0);
     assert_eq!(warnings(producer(&app, &queue).ignore_warning(Warning::Reconciliation)).await, 0);
     assert_eq!(warnings(with_file("ignore-warning = ['reconciliation']")).await, 0);
-    assert_eq!(warnings(with_file("reconcile-every = '1d'")).await, 0);
     assert_eq!(warnings(producer(&app, &queue).reconcile(often(&format!("{}_gone", app.database.url())))).await, 0);
 
     app.sql("SELECT outbox_record_reconciliation('bank.ledger', '1 hour', 1, 0)").await;
     assert_eq!(warnings(producer(&app, &queue)).await, 0);
-}
-
-#[tokio::test]
-async fn check_warns_of_a_file_without_a_schedule_and_still_passes() {
-    let (app, queue) = tokio::join!(App::new(), Queue::fifo());
-    for (keys, warns) in [
-        ("", true),
-        ("reconcile-every = '1d'", false),
-        ("ignore-warning = 'reconciliation'", false),
-        ("ignore-warning = 'replication, reconciliation'", false),
-    ] {
-        let file = TempFile::new(file(&queue, keys));
-        let program = Outbox::new().with_aws().env("SHOP_DATABASE_URL", app.database.url());
-        let ran = program.run(&["check", "--json", "--service=shop", "--config", file.path()]);
-
-        assert_eq!((ran.code, ran.stdout.contains(UNSCHEDULED)), (0, warns), "{ran}");
-    }
 }
 
 /// What `check` says about the service `shop` of this file.
@@ -230,7 +212,7 @@ async fn an_inbox_is_the_consumer_of_each_topic_in_a_comma_separated_list() {
         queue.url()
     );
 
-    assert!(findings(&app, &file).contains("shop.public sends to bank.inbox through SQS or SNS"));
+    assert!(findings(&app, &file).contains("shop.public cannot be reconciled with bank.inbox"));
 }
 
 const UNFED: &str = "which no outbox of the file is known to feed";
@@ -243,7 +225,7 @@ fn with_mail(queue: &Queue, mail: &str) -> String {
          embedded-handler = true
          queue-url = '{}'
          {mail}",
-        file(queue, "reconcile-every = '1d'"),
+        file(queue, ""),
         queue.url().replace(".fifo", "-mail.fifo")
     )
 }
@@ -323,7 +305,7 @@ async fn check_warns_of_a_comma_in_require_apply_for() {
 #[tokio::test]
 async fn check_warns_of_a_schedule_that_cannot_reach_its_consumer() {
     let (shop, bank, queue) = tokio::join!(App::new(), App::new(), Queue::fifo());
-    let file = TempFile::new(file(&queue, "reconcile-every = '1d'"));
+    let file = TempFile::new(file(&queue, ""));
     for (url, warns) in [("", true), (bank.database.url(), false)] {
         let program = Outbox::new().with_aws().env("SHOP_DATABASE_URL", shop.database.url());
         let ran =

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::consumer::warn_of_drift;
 use crate::cli::output::Output;
-use crate::display::sentence::safe;
+use crate::display::sentence::{safe, sentence};
 use crate::inbox::subscription::{self, Subscription};
 use crate::options::database::DatabaseArgs;
 use crate::options::migrate::MigrateArgs;
@@ -74,12 +74,15 @@ pub(crate) async fn execute(typed: MigrateArgs, system: &System, output: Output)
 fn print(wanted: &Installation, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let event_types = wanted.event_types.as_ref().map(Subscription::names);
     let prefix = wanted.grants.as_ref().map(|grants| &grants.prefix);
-    let memberships = wanted.grants.as_ref().map_or(&[][..], |grants| &grants.memberships);
-    let script = Script::new(database.offline_schema()?, wanted.allows_another).memberships(memberships);
+    let mut script = Script::new(database.offline_schema()?, wanted.allows_another);
+    if let Some(Grants { memberships, optional_memberships, are_roles_optional, .. }) = &wanted.grants {
+        script = script.memberships(memberships).optional_memberships(optional_memberships, *are_roles_optional);
+    }
     let sql = if wanted.is_consumer {
         script.consumer()
     } else if wanted.is_inbox {
-        script.require_apply(wanted.requires_apply).event_types(event_types.as_deref()).inbox(prefix)
+        let script = script.require_apply(wanted.requires_apply).wait_for_predecessors(wanted.waits_for_predecessors);
+        script.event_types(event_types.as_deref()).inbox(prefix)
     } else {
         script.apply_for(&wanted.required_types, &wanted.waived_types).outbox(wanted.has_order_guard, prefix)
     };
@@ -127,6 +130,10 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
 
     text += &set_apply_requirements(&store, &wanted, &mut document).await?;
 
+    if wanted.is_inbox {
+        text += set_waiting(&store, wanted.waits_for_predecessors, &mut document).await?;
+    }
+
     if let Some(event_types) = wanted.event_types {
         text += &subscribe(&store, event_types, wanted.keeps_event_types).await?;
     }
@@ -145,7 +152,10 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
     }
 
     if let Some(grants) = &wanted.grants {
-        text += &grant(&store, grants, &mut document).await?;
+        text += &match grant(&store, grants, &mut document).await {
+            Err(error) if grants.are_roles_optional => not_granted(&error, &mut document),
+            lines => lines?,
+        };
         if !remaining.is_empty() {
             // Granting the roles also revokes privileges from PUBLIC.
             let (more, rest) = repair(&store).await;
@@ -163,6 +173,27 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
     }
 
     output.write(&document, || text)
+}
+
+/// Sets whether the inbox waits for predecessors. Returns a line if it does not, or did not.
+async fn set_waiting(
+    store: &Store,
+    wanted: Option<bool>,
+    document: &mut serde_json::Value,
+) -> anyhow::Result<&'static str> {
+    let was_waiting = schema::waits_for_predecessors(store).await?;
+    let is_waiting = wanted.unwrap_or(was_waiting);
+    if was_waiting && is_waiting {
+        return Ok("");
+    }
+
+    schema::wait_for_predecessors(store, is_waiting).await?;
+    document["wait_for_predecessors"] = json!(is_waiting);
+    Ok(if is_waiting {
+        "\nit waits for predecessors again"
+    } else {
+        "\nit does not wait for predecessors: later messages can overtake a lost one"
+    })
 }
 
 /// Sets which messages need `outbox_apply`, and returns the lines that say so.
@@ -197,7 +228,7 @@ async fn set_apply_requirements(
 
 /// Sets up the roles, and grants them to their logins. Returns lines about that, and adds it to `document`.
 async fn grant(store: &Store, grants: &Grants, document: &mut serde_json::Value) -> anyhow::Result<String> {
-    let Grants { prefix, memberships } = grants;
+    let Grants { prefix, optional_memberships, .. } = grants;
 
     let roles = match schema::install_roles(store, prefix).await {
         Err(RolesError::MayNotCreate { role, statements }) => {
@@ -217,10 +248,20 @@ async fn grant(store: &Store, grants: &Grants, document: &mut serde_json::Value)
     document["roles"] = json!(roles);
 
     let mut text = "\nprivileges are up to date".to_owned();
+    let mut memberships = grants.memberships.clone();
     if memberships.is_empty() {
         text = format!("{text}; GRANT these roles to your login roles: {}", roles.join(", "));
     } else {
-        schema::grant_memberships(store, memberships).await?;
+        schema::grant_memberships(store, &memberships).await?;
+    }
+    for optional in optional_memberships.chunks(1) {
+        match schema::grant_memberships(store, optional).await {
+            Ok(()) => memberships.extend_from_slice(optional),
+            Err(error) => text += &not_granted(&error.into(), document),
+        }
+    }
+
+    if !memberships.is_empty() {
         document["grants"] = json!(memberships);
     }
     for of_login in memberships.chunk_by(|one, other| one.login == other.login) {
@@ -237,6 +278,15 @@ async fn grant(store: &Store, grants: &Grants, document: &mut serde_json::Value)
         );
     }
     Ok(text)
+}
+
+/// Returns a line about a grant that a default schedule lacks, and adds it to `document`.
+fn not_granted(error: &anyhow::Error, document: &mut serde_json::Value) -> String {
+    let finding = format!("a producer cannot check this inbox for lost messages: {}", sentence(error));
+    let mut findings = document["not_granted"].as_array().cloned().unwrap_or_default();
+    findings.push(json!(finding));
+    document["not_granted"] = json!(findings);
+    format!("\nnot granted: {}", safe(&finding))
 }
 
 async fn requirement(store: &Store, is_required: bool) -> anyhow::Result<&'static str> {

@@ -46,7 +46,7 @@ pub(crate) async fn execute(system: &System, output: Output) -> anyhow::Result<(
 
     unused_keys::log(system);
     if !is_drain {
-        Host::Program.warn_of(&reconciling::uncompared(system));
+        Host::Program.warn_of(&reconciling::unfed_queues(system));
     }
     for check in findings::shared_sources(system) {
         warn!(warning = check.finding, "two outboxes have one source");

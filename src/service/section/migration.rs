@@ -82,6 +82,10 @@ impl PartMigration<'_> {
         if is_new && wanted.requires_apply == Some(true) {
             self.try_to(schema::require_apply(store, true).await);
         }
+        // Only a file that has the key changes it, so an older one without it leaves a newer one's choice.
+        if let Some(is_waiting) = wanted.waits_for_predecessors.filter(|_| part.has_setting("wait-for-predecessors")) {
+            self.try_to(schema::wait_for_predecessors(store, is_waiting).await);
+        }
         if let Some(event_types) = &wanted.event_types {
             self.try_to(self.add_event_types(event_types, is_new).await);
             let difference = self.try_to(findings::stored_settings(part, store).await).flatten();
@@ -91,7 +95,8 @@ impl PartMigration<'_> {
             if may_change_schema {
                 self.set_up_roles(grants, is_new).await;
             }
-            for memberships in grants.memberships.chunk_by(|one, other| one.login == other.login) {
+            let all = [&grants.memberships[..], &grants.optional_memberships].concat();
+            for memberships in all.chunk_by(|one, other| one.login == other.login) {
                 self.try_to(self.grant(memberships).await);
             }
         }

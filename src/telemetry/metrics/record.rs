@@ -38,8 +38,9 @@ pub(crate) fn start(max_attempts: u32, sample_interval: Duration) {
     series!(gauge, MAX_ATTEMPTS.name).set(f64::from(max_attempts));
     series!(gauge, super::SAMPLE_INTERVAL.name).set(sample_interval);
     route_conflicts(0);
-    // The only value of this label that is known in advance.
+    // The only values of these labels that are known in advance.
     discarded("*", 0);
+    consumer_url_missing("", false);
 }
 
 /// The inbox's own count for one event type.
@@ -117,6 +118,10 @@ pub(crate) fn reconcile_scheduled(interval: Duration) {
 pub(crate) fn short_comparisons(interval: Option<Duration>, unix_time: Option<i64>) {
     series!(gauge, super::RECONCILE_SHORT_INTERVAL.name).set(interval.unwrap_or_default());
     series!(gauge, super::RECONCILE_SHORT_AT.name).set(unix_time.unwrap_or(0) as f64);
+}
+
+pub(crate) fn consumer_url_missing(variable: &str, is_missing: bool) {
+    series!(gauge, super::RECONCILE_URL_MISSING.name, "variable" => variable.to_owned()).set(f64::from(is_missing));
 }
 
 pub(crate) fn differences_found(differences: &[(&'static str, u64)]) {

@@ -10,13 +10,14 @@ use crate::model::outcome::Trouble;
 use crate::transport::aws::classify::{Cause, Failure, cause};
 use crate::transport::aws::failure::Failed;
 use crate::transport::sqs::subscribed;
-use crate::validation::OUTBOX_ID;
+use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, OUTBOX_ID};
 
 const SUBSCRIPTIONS: &str = "subscriptions";
 const RAW: &str = "raw delivery";
 const ORDER: &str = "order behind the topic";
 const DEAD_LETTERS: &str = "undeliverable messages";
 const FILTER: &str = "filter";
+const PREDECESSORS: &str = "predecessors";
 const UNSAFE: &str = "unsafe attributes";
 
 /// What was found of each subscription; one line if all is well.
@@ -31,12 +32,30 @@ pub(super) async fn checks(
         return vec![Check::new(SUBSCRIPTIONS, State::Warning, finding)];
     }
     let asked = subscriptions.iter().map(|subscription| of(config, subscription, aggregate_types, topic_bytes));
-    let found = join_all(asked).await.concat();
-    if !found.is_empty() {
-        return found;
+    let mut found = join_all(asked).await.concat();
+    if found.is_empty() {
+        let queues: Vec<_> = subscriptions.iter().map(Subscription::queue).collect();
+        let finding = format!("messages are delivered unchanged and in order to {}", queues.join(", "));
+        found.push(Check::ok(SUBSCRIPTIONS, finding));
     }
-    let queues: Vec<_> = subscriptions.iter().map(Subscription::queue).collect();
-    vec![Check::ok(SUBSCRIPTIONS, format!("messages are delivered unchanged and in order to {}", queues.join(", ")))]
+    found.extend(subscriptions.iter().filter_map(opaque_filter));
+    found
+}
+
+/// An inbox knows only the types of a predecessor, so it would wait for one that any other filter has dropped. This
+/// is no warning, since the topic does not show whether an inbox reads the queue, or with which setting.
+fn opaque_filter(subscription: &Subscription) -> Option<Check> {
+    let is_type = |name: &String| [EVENT_TYPE, AGGREGATE_TYPE].contains(&name.as_str());
+    let names = subscription.attribute_filter().map(attribute_names).unwrap_or_default();
+    let subject = match names.iter().find(|name| !is_type(name)) {
+        Some(name) => format!("the attribute {name:?}"),
+        None => subscription.has_body_filter().then(|| "the body".to_owned())?,
+    };
+
+    let queue = subscription.queue();
+    let finding =
+        format!("{queue} filters on {subject}, so an inbox that reads it needs `wait-for-predecessors = false`");
+    Some(Check::ok(PREDECESSORS, finding))
 }
 
 async fn of(
@@ -129,6 +148,29 @@ fn judge(subscription: &Subscription, aggregate_types: Option<&[String]>) -> Vec
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_filter_on_more_than_the_types_needs_the_wait_off() {
+        for (policy, scope, subject) in [
+            (r#"{"event-type": ["a"], "aggregate-type": ["b"]}"#, "MessageAttributes", None),
+            (
+                r#"{"$or": [{"event-type": ["a"]}, {"tier": ["b"]}]}"#,
+                "MessageAttributes",
+                Some(r#"the attribute "tier""#),
+            ),
+            (r#"{"event-type": ["a"]}"#, "MessageBody", Some("the body")),
+        ] {
+            let attributes = [("FilterPolicy", policy), ("FilterPolicyScope", scope)];
+            let attributes = attributes.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+            let subscription =
+                Subscription { arn: "arn:".into(), queue_arn: "q.fifo".into(), attributes: Ok(attributes) };
+
+            let expected = subject.map(|subject| {
+                format!("q.fifo filters on {subject}, so an inbox that reads it needs `wait-for-predecessors = false`")
+            });
+            assert_eq!(opaque_filter(&subscription).map(|check| check.finding), expected);
+        }
+    }
 
     #[test]
     fn each_thing_that_speaks_against_a_subscription_is_reported_with_its_remedy() {

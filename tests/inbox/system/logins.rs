@@ -152,3 +152,83 @@ async fn one_request_to_an_administrator_sets_up_a_responder() {
     services.sql(1, request.split('`').next().unwrap().to_owned()).await;
     assert_has(&services.run(Some(bank), &migrate), "exit 0");
 }
+
+impl Services {
+    /// Connects the two through a queue, and sets no schedule. `of_bank` continues the bank's table.
+    async fn behind_queue(of_bank: &str) -> Self {
+        let services = Self::new().await;
+        let Self { shop, bank, .. } = &services;
+        let file = TempFile::new(format!(
+            "service.{shop} = {{ login = '{shop}', outbox.route.order = '${{QUEUE}}' }}
+             [service.{bank}]
+             inbox = {{ queue-url = '${{QUEUE}}', embedded-handler = true }}
+             {}",
+            of_bank.replace("BANK", bank)
+        ));
+        Self { file, ..services }
+    }
+
+    /// Migrates the bank by the command, or by its script. Returns what the command has printed.
+    async fn migrate_bank(&self, by_script: bool) -> String {
+        let option = if by_script { " --print" } else { "" };
+        let ran = self.run(None, &format!("migrate --service={}{option}", self.bank));
+        assert_eq!(ran.code, 0, "{ran}");
+        if by_script {
+            self.sql(1, ran.stdout.clone()).await;
+        }
+        ran.stdout
+    }
+
+    /// The roles of the shop's login, without the bank's name.
+    async fn roles_of_shop(&self) -> Vec<String> {
+        let query =
+            "SELECT replace(roleid::regrole::text, $2, '') FROM pg_auth_members WHERE member = $1::text::regrole";
+        let query = sqlx::query_scalar(query).bind(&self.shop).bind(&self.bank);
+        query.fetch_all(self.databases[0].store().await.pool()).await.unwrap()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_behind_a_queue_may_read_the_inbox_by_default() {
+    for (of_bank, by_script) in [("login = 'BANK'", false), ("", true), ("ignore-warning = 'reconciliation'", false)] {
+        let services = Services::behind_queue(of_bank).await;
+        services.migrate_bank(by_script).await;
+        assert_eq!(services.roles_of_shop().await, ["_inbox_reader"], "{of_bank}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_that_declines_the_default_schedule_gets_no_role() {
+    let mut services = Services::behind_queue("login = 'BANK'").await;
+    let file = std::fs::read_to_string(services.file.path()).unwrap();
+    services.file = TempFile::new(format!("ignore-warning = 'reconciliation'\n{file}"));
+
+    services.migrate_bank(false).await;
+    assert_eq!(services.roles_of_shop().await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_default_schedule_s_missing_login_fails_no_migration() {
+    let services = Services::behind_queue("login = 'BANK'").await;
+    services.sql(0, format!("DROP ROLE {}", services.shop)).await;
+
+    services.migrate_bank(true).await;
+    let printed = services.migrate_bank(false).await;
+    assert_has(&printed, "not granted: a producer cannot check this inbox for lost messages");
+    assert_has(&printed, &format!("`CREATE ROLE {} LOGIN`", services.shop));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_owner_that_may_not_create_roles_needs_none_for_a_default_schedule() {
+    let services = Services::behind_queue("").await;
+    let Services { bank, .. } = &services;
+    let database = services.databases[1].url().rsplit('/').next().unwrap();
+    services.sql(1, format!("GRANT CREATE ON DATABASE {database} TO {bank}")).await;
+
+    let script = services.run(None, &format!("migrate --print --service={bank}")).stdout;
+    services.sql(1, format!("SET ROLE {bank}; {script}; RESET ROLE")).await;
+    let ran = services.run(Some(bank), &format!("migrate --service={bank}"));
+
+    assert_has(&ran, "not granted: a producer cannot check this inbox for lost messages");
+    assert_eq!(ran.code, 0);
+}

@@ -90,6 +90,15 @@ fn the_keys_of_a_schedule_need_reconcile_every() {
 }
 
 #[test]
+fn the_keys_of_a_schedule_apply_to_the_default_one() {
+    const QUEUED: &str = "reconcile-short-every = '30s'
+                          service.a.outbox.destination = 'http://127.0.0.1:1/1/a.fifo'
+                          service.b.inbox = { queue-url = 'http://127.0.0.1:1/1/a.fifo', embedded-handler = true }";
+    assert_eq!(warnings(QUEUED, "a"), [""; 0]);
+    assert_eq!(warnings(&format!("ignore-warning = 'reconciliation'\n{QUEUED}"), "a").len(), 1);
+}
+
+#[test]
 fn a_value_that_the_reconcile_command_reads_needs_no_schedule() {
     for key in ["reconcile-older-than = '1m'", "reconcile-since = '2026-01-31T08:00:00Z'"] {
         assert_eq!(warnings(&format!("{key}\n{LINKED}"), "a"), [""; 0], "{key}");

@@ -22,7 +22,7 @@ pub(crate) async fn execute(args: CheckArgs, system: &System, output: Output) ->
         checks.push(Check::ok("consumers", "every destination and every recent event type has one"));
         checks.push(Check::ok("sources", "no two inboxes share a queue or a consumer group"));
     }
-    checks.extend(reconciling::uncompared(system));
+    checks.extend(reconciling::unfed_queues(system));
     checks.extend(reconciling::check_schedules(system).await);
     checks.extend(budgets(system).await);
     output.heading("the system")?;

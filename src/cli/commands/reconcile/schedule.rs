@@ -75,7 +75,7 @@ pub(super) async fn serve(jobs: Vec<Job>, every: Span, short_every: SpanOrOff, a
     let schedule = |Job { mut pair, aggregates, advice, output, .. }: Job| {
         // An aggregate's first message may be still to come, so any spelling of its id can be the stored one.
         pair.scope.aggregates = aggregates.iter().flat_map(Name::spellings).map(str::to_owned).collect();
-        let reconciler = Reconciler { pair, full_every: every.0, short_every: short_every.0 };
+        let reconciler = Reconciler::new(pair, every.0, short_every.0);
         ReportingSchedule { reconciler, advice, output }
     };
     let schedules: Vec<_> = jobs.into_iter().map(schedule).collect();
