@@ -136,6 +136,8 @@ defaults:
     # requireApplyFor: [order] # removing a type does not undo it
     # Inboxes only: a message is done only once its handler has committed outbox_apply.
     # requireApply: true # false turns it off; unset or null keeps the inbox's setting
+    # Inboxes only: false is for a queue behind an SNS filter on a header or the body.
+    # waitForPredecessors: false # unset or null keeps the inbox's setting, which is true at first
     # Inboxes only: discard all other types. ["*"] takes all again; unset keeps the inbox's list.
     # eventTypes: [OrderPlaced]
     timeoutSeconds: 280 # keep it below Helm's --timeout, which is 5m by default

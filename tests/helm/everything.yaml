@@ -91,6 +91,7 @@ outboxes:
 inboxes:
   billing:
     visibilityTimeout: 30s
+    migration: { waitForPredecessors: true }
   shipping:
     database: { secret: shipping-database, schema: shipping }
     webhook: { url: "http://shipping:8000/events" }

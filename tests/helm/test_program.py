@@ -93,7 +93,13 @@ class Program(unittest.TestCase):
         self.assertEqual(
             {name: program(job)["args"] for name, job in of_kind(render(EVERYTHING), "Job").items()},
             {
-                "Job/outbox-migration-billing": ["migrate", "--inbox", "--require-apply", "--roles=billing"],
+                "Job/outbox-migration-billing": [
+                    "migrate",
+                    "--inbox",
+                    "--require-apply",
+                    "--wait-for-predecessors=true",
+                    "--roles=billing",
+                ],
                 "Job/outbox-migration-shard-1": ["migrate", "--order-guard", "--another", "--roles=first"],
                 "Job/outbox-migration-shard-3": ["migrate", "--roles=outbox"],
                 "Job/outbox-migration-shard-4": ["migrate", "--require-apply-for=receipt", "--roles=outbox"],
@@ -105,6 +111,13 @@ class Program(unittest.TestCase):
             objects = render(SHARDS, {"inboxes": {"billing": {"migration": {"requireApply": value}}}})
             arguments = program(objects["Job/outbox-migration-billing"])["args"]
             self.assertEqual(arguments, ["migrate", "--inbox", *flags, "--roles=billing"])
+
+    def test_wait_for_predecessors_is_passed_only_if_set(self) -> None:
+        for value in [True, False, None]:
+            objects = render(SHARDS, {"inboxes": {"billing": {"migration": {"waitForPredecessors": value}}}})
+            flags = [] if value is None else [f"--wait-for-predecessors={str(value).lower()}"]
+            arguments = program(objects["Job/outbox-migration-billing"])["args"]
+            self.assertEqual(arguments, ["migrate", "--inbox", "--require-apply", *flags, "--roles=billing"])
 
     def test_a_migration_gets_the_event_types(self) -> None:
         objects = render(SHARDS, {"inboxes": {"billing": {"migration": {"eventTypes": ["Placed", "Paid"]}}}})

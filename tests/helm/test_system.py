@@ -28,6 +28,7 @@ FILE = yaml.safe_load(SYSTEM[0].read_text())["system"]["file"]
 ROUTE = 'route.order = "billing"'
 SCHEDULE = 'reconcile-every = "1d"\n'
 ON_KAFKA = FILE.replace(ROUTE, 'route.order = "kafka:orders"')
+ON_SQS = FILE.replace(ROUTE, f'route.order = "{QUEUE}"').replace(SCHEDULE, "") + f'queue-url = "{QUEUE}"\n'
 WITHOUT_LOGINS = re.sub(r"login = .*\n", "", FILE)
 TOPIC = "arn:aws:sns:eu-west-1:123456789012:orders.fifo"
 ORDERS = "Deployment/outbox-service-orders"
@@ -63,6 +64,12 @@ def peers(file: str, flat: Object | None = None) -> dict[str, str]:
     found = logins(system({"system.file": file} | (flat or {}))[ORDERS])
     del found["ORDERS"]
     return found
+
+
+def optional_keys(file: str) -> list[str]:
+    """The keys of Secrets without which the pod of orders starts."""
+    sources = pod(system({"system.file": file})[ORDERS])["volumes"][0]["projected"]["sources"]
+    return [source["secret"]["items"][0]["key"] for source in sources if source.get("secret", {}).get("optional")]
 
 
 def expected_parts(file: str) -> list[str]:
@@ -161,6 +168,29 @@ class Services(unittest.TestCase):
     def test_a_schedule_at_the_top_applies_to_every_outbox(self) -> None:
         file = f'{SCHEDULE}{ON_KAFKA.replace(SCHEDULE, "")}kafka-topic = "orders"'
         self.assertEqual(peers(file), {"BILLING": "orders-database/dispatcher.billing"})
+
+    def test_a_consumer_behind_sqs_is_an_optional_peer_by_default(self) -> None:
+        self.assertEqual(peers(ON_SQS), {"BILLING": "orders-database/dispatcher.billing"})
+        self.assertEqual(optional_keys(ON_SQS), ["dispatcher.billing"])
+        self.assertEqual(optional_keys(re.sub(r"login = .*\n", "", ON_SQS)), ["reader"])
+
+    def test_an_explicit_schedule_requires_its_peer(self) -> None:
+        file = f'{SCHEDULE}ignore-warning = "reconciliation"\n{ON_SQS}'
+        self.assertEqual((list(peers(file)), optional_keys(file)), (["BILLING"], []))
+
+    def test_only_the_producer_turns_the_default_schedule_off(self) -> None:
+        ignore = 'ignore-warning = ["reconciliation"]\n'
+        self.assertEqual(peers(ignore + ON_SQS), {})
+        self.assertEqual(list(peers(ON_SQS + ignore)), ["BILLING"])
+
+    def test_a_default_schedule_needs_no_values_for_its_consumer(self) -> None:
+        file = f'{ON_SQS}[service.mail.inbox]\nqueue-url = "{QUEUE}"'
+        self.assertEqual(list(peers(file)), ["BILLING"])
+
+    def test_a_default_schedule_keeps_a_url_in_the_variables(self) -> None:
+        url = {"BILLING_DATABASE_URL": {"secretKeyRef": {"name": "a", "key": "b"}}}
+        objects = system({"system.file": ON_SQS, "system.services.orders.variables": url})
+        self.assertEqual(list(logins(objects[ORDERS])), ["ORDERS"])
 
     def test_a_consumer_that_is_not_reconciled_is_no_peer(self) -> None:
         self.assertEqual(peers(f'{ON_KAFKA.replace(SCHEDULE, "")}kafka-topic = "orders"'), {})

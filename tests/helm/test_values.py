@@ -173,6 +173,10 @@ class Mistakes(unittest.TestCase):
             shard = {"migration": {"requireApply": value}}
             self.rejects({"outboxes": {"shard-2": shard}}, "outboxes.shard-2.migration.requireApply has no effect")
 
+    def test_wait_for_predecessors_for_an_outbox(self) -> None:
+        shard = {"migration": {"waitForPredecessors": False}}
+        self.rejects({"outboxes": {"shard-2": shard}}, "outboxes.shard-2.migration.waitForPredecessors has no effect")
+
     def test_require_apply_without_a_migration(self) -> None:
         off, message = {"enabled": False}, "inboxes.billing.migration.requireApply has no effect"
         self.rejects({"defaults": {"migration": off}}, message)

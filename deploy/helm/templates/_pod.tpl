@@ -3,7 +3,7 @@ The template of every pod. Besides the keys of outbox.selector, it takes:
   image, account
   pods        `pod` values, merged in this order
   args, env   of the program; empty variables are left out
-  files       {secret, key} by file name, mounted in /run/secrets/outbox
+  files       {secret, key, optional} by file name, mounted in /run/secrets/outbox
   system      optional: true mounts outbox.toml beside the files
   port        optional: serves metrics and probes
   spec        optional: further fields of the pod
@@ -121,6 +121,9 @@ spec:
           - secret:
               name: {{ quote $file.secret }}
               items: [{ key: {{ quote $file.key }}, path: {{ quote $path }} }]
+              {{- if $file.optional }}
+              optional: true
+              {{- end }}
           {{- end }}
     {{- if $ca.configMap }}
     - name: outbox-ca

@@ -66,9 +66,12 @@ inbox in the schema `inbox`, and each table in it describes another.
 {{- include "outbox.strings" $values -}}
 {{- end -}}
 
-{{/* (list FILE OUTBOX VARIABLES): the services that read a queue or topic of this outbox, as a JSON array. */}}
+{{/*
+(list FILE OUTBOX COUNTS_KAFKA VARIABLES): the services that read a queue or topic of this outbox, as a JSON array.
+*/}}
 {{- define "outbox.brokerConsumers" -}}
 {{- $outbox := index . 1 -}}
+{{- $countsKafka := index . 2 -}}
 {{- $variables := last . -}}
 {{- $destinations := list -}}
 {{- range include "outbox.partDestinations" $outbox | fromJsonArray -}}
@@ -93,7 +96,11 @@ inbox in the schema `inbox`, and each table in it describes another.
         {{- $sources = append $sources (print "kafka:" (trimPrefix "kafka:" .)) -}}
       {{- end -}}
     {{- end -}}
-    {{- range $sources }}{{ if has . $destinations }}{{ $consumers = append $consumers $name }}{{ end }}{{ end -}}
+    {{- range $sources -}}
+      {{- if and (has . $destinations) (or $countsKafka (not (hasPrefix "kafka:" .))) -}}
+        {{- $consumers = append $consumers $name -}}
+      {{- end -}}
+    {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- toJson $consumers -}}
@@ -103,6 +110,7 @@ inbox in the schema `inbox`, and each table in it describes another.
 $: the enabled services as a JSON object by name, in the form of outbox.entries. Each also has its `parts`
 (the file's settings by schema), its `inboxSchemas`, its `webhooks` as in outbox.webhooks, `usesKafka`, and
 `hasLogin`. Its `peers` are the other services whose databases it uses, each with the role that it needs there.
+Its `optionalPeers` are those that only its default schedule reads. A pod starts without their URLs.
 */}}
 {{- define "outbox.services" -}}
 {{- $services := dict -}}
@@ -125,9 +133,17 @@ $: the enabled services as a JSON object by name, in the form of outbox.entries.
   {{- if hasKey $table "outbox" }}{{ $_ := set $parts ($table.outbox.schema | default "public") $table.outbox }}{{ end -}}
   {{- $webhooks := "" -}}
   {{- $peers := dict -}}
+  {{- $optionalPeers := dict -}}
   {{- if and $table.outbox (pluck "reconcile-every" $file $table $table.outbox) -}}
-    {{- range include "outbox.brokerConsumers" (list $file $table.outbox $service.pod.env) | fromJsonArray -}}
+    {{- range include "outbox.brokerConsumers" (list $file $table.outbox true $service.pod.env) | fromJsonArray -}}
       {{- $_ := set $peers . "reader" -}}
+    {{- end -}}
+  {{- else if $table.outbox -}}
+    {{- $ignored := get $service.pod.env "OUTBOX_IGNORE_WARNING" | default (pluck "ignore-warning" $table.outbox $table $file | first) -}}
+    {{- if not (include "outbox.expand" (list $ignored $service.pod.env) | lower | contains "reconciliation") -}}
+      {{- range include "outbox.brokerConsumers" (list $file $table.outbox false $service.pod.env) | fromJsonArray -}}
+        {{- $_ := set $optionalPeers . "reader" -}}
+      {{- end -}}
     {{- end -}}
   {{- end -}}
   {{- range $schema, $part := $parts -}}
@@ -156,7 +172,7 @@ $: the enabled services as a JSON object by name, in the form of outbox.entries.
   {{- $_ := set $services $name (merge $service (dict
     "path" $path "component" "dispatcher" "deployment" $deployment "account" $account
     "parts" $parts "inboxSchemas" $inboxSchemas "webhooks" $webhooks "peers" (omit $peers $name)
-    "hasLogin" (hasKey $table "login")
+    "optionalPeers" (omit $optionalPeers $name) "hasLogin" (hasKey $table "login")
   )) -}}
 {{- end -}}
 {{- end -}}
@@ -240,4 +256,30 @@ of PEER. It is in NAME's own Secret, since the producers of one inbox must not s
 {{- $_ := set $login "key" (print $login.key "." $peer) -}}
 {{- $_ := set $login "auth" ($theirs.dispatcher.auth | default $theirs.auth) -}}
 {{- include "outbox.mountLogin" (list $peer $login (last .)) -}}
+{{- end -}}
+
+{{/*
+(list $ NAME SERVICE PEER PROGRAM): gives PROGRAM the URL of PEER for a default schedule, if the values name a Secret
+for it. The pod starts without that Secret or key. SERVICE is NAME in outbox.services, whose own variables take precedence.
+*/}}
+{{- define "outbox.connectOptionalPeer" -}}
+{{- $root := first . -}}
+{{- $service := index . 2 -}}
+{{- $peer := index . 3 -}}
+{{- $prefix := print (replace "-" "_" $peer | upper) "_DATABASE_" -}}
+{{- $file := include "outbox.systemFile" $root | fromJson -}}
+{{- $variable := dig "service" $peer "database-url-env" (print $prefix "URL") $file -}}
+{{- $isGiven := or
+  (hasKey $service.peers $peer) (dig "service" $peer "database-url-file" "" $file)
+  (pick $service.pod.env $variable (print $prefix "URL") (print $prefix "URL_FILE") (print $prefix "AUTH"))
+-}}
+{{- if and (not $isGiven) (hasKey $root.Values.system.services $peer) -}}
+  {{- $theirs := (include "outbox.serviceDatabase" (list $root $peer) | fromJson).database -}}
+  {{- if $service.hasLogin -}}
+    {{- include "outbox.connectPeer" (list $root (index . 1) $peer (last .)) -}}
+  {{- else if or $theirs.reader.secret $theirs.secret -}}
+    {{- include "outbox.connectService" (list $root $peer "reader" (last .)) -}}
+  {{- end -}}
+  {{- with get (last .).files (print $peer ".database-url") }}{{ $_ := set . "optional" true }}{{ end -}}
+{{- end -}}
 {{- end -}}

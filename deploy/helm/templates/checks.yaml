@@ -39,6 +39,9 @@
   {{- if and ($own.migration).eventTypes (not (and $isInbox .migration.enabled)) }}
     {{- fail (printf "%s.migration.eventTypes has no effect: remove it, or set it on an inbox whose migration is enabled" .path) }}
   {{- end }}
+  {{- if and (kindIs "bool" ($own.migration).waitForPredecessors) (not (and $isInbox .migration.enabled)) }}
+    {{- fail (printf "%s.migration.waitForPredecessors has no effect: remove it, or set it on an inbox whose migration is enabled" .path) }}
+  {{- end }}
   {{- if kindIs "bool" ($own.migration).requireApply }}
     {{- if not $isInbox }}
       {{- fail (printf "%s.migration.requireApply has no effect: it is for an inbox, so list an outbox's types in requireApplyFor" .path) }}

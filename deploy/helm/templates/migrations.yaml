@@ -10,6 +10,9 @@
   {{- if kindIs "bool" .migration.requireApply }}
     {{- $args = append $args (ternary "--require-apply" "--require-apply=false" .migration.requireApply) }}
   {{- end }}
+  {{- if kindIs "bool" .migration.waitForPredecessors }}
+    {{- $args = append $args (print "--wait-for-predecessors=" .migration.waitForPredecessors) }}
+  {{- end }}
   {{- range .migration.eventTypes }}{{ $args = append $args (print "--event-type=" .) }}{{ end }}
 {{- else }}
   {{- if .migration.orderGuard }}{{ $args = append $args "--order-guard" }}{{ end }}

@@ -28,6 +28,9 @@
       {{- include "outbox.connectService" (list $ $peer $role $run) }}
     {{- end }}
   {{- end }}
+  {{- range $peer, $_ := .optionalPeers }}
+    {{- include "outbox.connectOptionalPeer" (list $ $name $service $peer $run) }}
+  {{- end }}
   {{- $grace := include "outbox.serviceGrace" $service | atoi }}
   {{- $id := dict "root" $ "component" .component "service" $name "name" .deployment }}
   {{- include "outbox.deployment" (list . $id $run $grace) }}
