@@ -13,3 +13,5 @@ pub(crate) mod resend;
 pub(crate) mod sentence;
 pub(crate) mod suggestion;
 pub(crate) mod text;
+#[cfg(feature = "cli")]
+pub(crate) mod waits;

@@ -16,6 +16,7 @@ pub(crate) mod show;
 pub(crate) mod stats;
 pub(crate) mod surroundings;
 pub(crate) mod verify;
+pub(crate) mod waits;
 
 pub(crate) use audit::audit;
 pub(crate) use behind::behind;

@@ -33,8 +33,8 @@ pub(super) async fn execute(command: Command, system: &System, output: Output) -
         Command::Consumer(args) => Box::pin(consumer::execute(args, system, output)).await,
 
         // These only read, so they cover every selected part.
-        Command::Status => system.each(on.all(&()), output, async |(), it, out| status::execute(it, out).await).await,
-        Command::Blocked(args) => system.each(on.all(&args), output, blocked::execute).await,
+        Command::Status => Box::pin(status::execute(system, output)).await,
+        Command::Blocked(args) => Box::pin(blocked::execute(args, system, output)).await,
         Command::Gates(args) => system.each(on.all(&args), output, gates::execute).await,
         Command::Holds(args) => system.each(on.all(&args), output, holds::execute).await,
         Command::Audit(args) => system.one_or_each(on.all(&args), output, audit::execute).await,

@@ -2,11 +2,18 @@
 
 use super::failure::{self, Reported};
 use super::output::Output;
+use crate::display::waits::WaitRemedies;
 use crate::options::database::DatabaseArgs;
 use crate::system::{Part, System};
 use crate::telemetry::scope;
 
 impl System {
+    /// The commands that end the waits of this part, if it is an inbox.
+    pub(crate) fn wait_remedies(&self, part: &Part) -> WaitRemedies {
+        let has_declared_producer = self.links().iter().any(|link| link.inbox.name() == part.name());
+        WaitRemedies { inbox: part.database.locator(), has_declared_producer }
+    }
+
     /// Runs `work`. With a file, its errors, logs and suggested commands name the part.
     pub(crate) async fn on(&self, part: &Part, work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
         if !self.has_file {

@@ -22,17 +22,24 @@ pub(crate) fn error_cell(kinds: impl IntoIterator<Item = GateKind>, error: &str,
 
 /// A paragraph for each kind in a list that needs a decision. Its only command looks at a message.
 pub(crate) fn explanations(kinds: &KindCounts) -> impl Iterator<Item = String> {
-    kinds.needing_decision().map(|(kind, KindCount { gates, sample_id })| {
-        let guidance = kind.guidance();
-        format!(
-            "{}: {}\n{}\n{}\nLook at {} with `outbox show row:{sample_id}`.",
-            counted(gates, kind),
-            guidance.meaning,
-            guidance.retry,
-            guidance.check,
-            if gates == 1 { "it" } else { "the first" },
-        )
-    })
+    kinds.needing_decision().map(explanation)
+}
+
+/// The same for a list that is followed by its waits, which say more than their kind does.
+pub(crate) fn explanations_without_waits(kinds: &KindCounts) -> impl Iterator<Item = String> {
+    kinds.needing_decision().filter(|(kind, _)| *kind != GateKind::MissingPredecessor).map(explanation)
+}
+
+fn explanation((kind, KindCount { gates, sample_id }): (GateKind, KindCount)) -> String {
+    let guidance = kind.guidance();
+    format!(
+        "{}: {}\n{}\n{}\nLook at {} with `outbox show row:{sample_id}`.",
+        counted(gates, kind),
+        guidance.meaning,
+        guidance.retry,
+        guidance.check,
+        if gates == 1 { "it" } else { "the first" },
+    )
 }
 
 /// All that the table says about the kinds of one message, and the next commands. `None` unless it is dead.

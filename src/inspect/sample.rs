@@ -33,7 +33,7 @@ pub struct Sample {
     pub parked: u64,
     /// `processing` rows whose lease ran out; up to 10,000.
     pub expired_leases: u64,
-    /// Aggregates with a `dead` row; of 10,000 `dead` rows.
+    /// Aggregates with a `dead` row, except one that only waits for a predecessor; of 10,000 `dead` rows.
     pub gated_aggregates: u64,
     /// Aggregates that an operator holds, by their own hold; up to 10,000.
     pub held_aggregates: u64,
@@ -48,7 +48,7 @@ pub struct Sample {
     pub oldest_pending: Option<Duration>,
     /// For how long the message that waits longest could have been claimed, now.
     pub oldest_due: Option<Duration>,
-    /// Age of the oldest `dead` row since it first became due, now.
+    /// Age of the oldest `dead` row of the gated aggregates since it first became due, now.
     pub oldest_gate: Option<Duration>,
     /// Since when the oldest `done` row is done, now.
     pub oldest_done: Option<Duration>,
@@ -72,7 +72,7 @@ pub struct PastSample {
     pub oldest_pending_seconds: f64,
     /// The mean of the preceding minute, or of the last 10,000 messages.
     pub sent_per_second: f64,
-    /// Blocked aggregates whose head is not dead.
+    /// Blocked aggregates whose head is not dead, or waits for a predecessor.
     pub blocked_without_gate: i64,
     /// Failed attempts, averaged like `sent_per_second`.
     pub failures_per_second: f64,

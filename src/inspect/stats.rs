@@ -37,7 +37,7 @@ pub struct Stats {
     pub expired_leases: i64,
     /// `pending` rows that are not due yet: scheduled, in backoff or deferred.
     pub not_yet_due: i64,
-    /// Aggregates with a dead row.
+    /// Aggregates with a dead row, except one that only waits for a predecessor.
     pub gated_aggregates: i64,
     /// `pending` rows behind a dead row of their aggregate.
     pub waiting_behind_gates: i64,

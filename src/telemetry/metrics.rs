@@ -368,8 +368,18 @@ pub(crate) const BY_ATTEMPTS: Metric = of_table(
 );
 pub(crate) const HIGHEST_ATTEMPTS: Metric =
     of_table("outbox_highest_attempts", &[], "Highest attempt count among ready or processing messages");
-pub(crate) const GATED: Metric =
-    of_table("outbox_gated_aggregates", &[], "Aggregates with a dead message; based on at most 10,000 dead messages");
+pub(crate) const GATED: Metric = of_table(
+    "outbox_gated_aggregates",
+    &[],
+    "Aggregates with a dead message, unless they only wait for a predecessor; capped at about 10,000",
+);
+pub(crate) const WAITING_AGGREGATES: Metric =
+    of_table("outbox_waiting_aggregates", &[], "Aggregates of an inbox that wait for a message that it lacks");
+pub(crate) const OLDEST_WAIT: Metric = of_table(
+    "outbox_oldest_wait_age_seconds",
+    &[],
+    "Longest time that an aggregate of an inbox had waited for a predecessor at the last sample; 0 if none",
+);
 pub(crate) const HELD_AGGREGATES: Metric =
     of_table("outbox_held_aggregates", &[], "Aggregates held individually by an operator; capped at 10,000");
 pub(crate) const BEHIND_GATES: Metric =
@@ -391,7 +401,7 @@ pub(crate) const BEHIND_BLOCKED: Metric = of_table(
 pub(crate) const OLDEST_GATE: Metric = of_table(
     "outbox_oldest_gate_age_seconds",
     &[],
-    "Age of the oldest dead message since it first became due; 0 if none",
+    "Age of the oldest dead message of the gated aggregates since it first became due; 0 if none",
 );
 pub(crate) const OLDEST_DONE: Metric =
     of_table("outbox_oldest_done_age_seconds", &[], "Time since the oldest done message was completed; 0 if none");
@@ -617,6 +627,8 @@ pub const CATALOG: &[Metric] = &[
     BY_ATTEMPTS,
     HIGHEST_ATTEMPTS,
     GATED,
+    WAITING_AGGREGATES,
+    OLDEST_WAIT,
     HELD_AGGREGATES,
     BEHIND_GATES,
     BLOCKED,

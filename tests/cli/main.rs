@@ -60,4 +60,5 @@ mod two_phase;
 mod uninstall;
 mod upgraded_roles;
 mod verify;
+mod waits;
 mod webhook;

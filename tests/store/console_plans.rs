@@ -31,6 +31,10 @@ const LOAD: &str = "
     SELECT n, number, number = 1 AND n > 30000, 'e' FROM generate_series(1, 60000, 2) AS n, generate_series(1, 2) AS number;
     INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id)
     SELECT n, n, 'shop', n, 'hot' FROM generate_series(1, 30000) AS n;
+    INSERT INTO outbox_wait (aggregate_id, message_id)
+    SELECT 'waiting-' || n, n FROM generate_series(1, 10000) AS n;
+    INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state)
+    SELECT 'waiting-' || CASE WHEN n % 2 = 0 THEN 7 ELSE n END, 'shop', n, 'awaited' FROM generate_series(1, 10000) AS n;
     INSERT INTO outbox_cause (message_id, has_header, source, producer_id)
     SELECT n, true, 'shop', CASE WHEN n % 2 = 0 THEN 7 ELSE n END FROM generate_series(1, 10000) AS n;
     INSERT INTO outbox_received_cause (message_id, original_id, handling, key, place, is_dropped, sender, source,
@@ -74,6 +78,7 @@ const CASES: &[(&str, &str, u64)] = &[
     (include_str!("../../src/inspect/sql/blocked.sql"), "('{35001, 35003}', '{}')", 20),
     (include_str!("../../src/inspect/sql/blocked.sql"), "('{30003, 40001, 50001}', '{}')", 30),
     (include_str!("../../src/inspect/sql/blocked_waiting.sql"), "('{30003}', '{hot}', 100)", 110),
+    (include_str!("../../src/inspect/sql/waits.sql"), "('{waiting-7, waiting-9, hot}', 6)", 15),
     (include_str!("../../src/inspect/sql/failures.sql"), "(7)", 5),
     (include_str!("../../src/inspect/sql/successors.sql"), "('{9, 29999}', '{hot, hot}', '{shop, other}')", 10),
     (include_str!("../../src/inspect/sql/recent_aggregates.sql"), "", 2_000),
@@ -146,9 +151,9 @@ async fn what_the_console_reads_is_bounded() {
     for (postgres, version) in Postgres::all() {
         let database = Database::on(postgres).await;
         let mut admin = prepared(&database).await;
-        let causes = ["outbox_cause", "outbox_received_cause"];
+        let others = ["outbox_cause", "outbox_received_cause", "outbox_wait", "outbox_absent"];
         for table in
-            ["outbox", "outbox_audit", "outbox_hold", "outbox_received", "outbox_failure"].iter().chain(&causes)
+            ["outbox", "outbox_audit", "outbox_hold", "outbox_received", "outbox_failure"].iter().chain(&others)
         {
             run(&mut admin, &format!("ALTER TABLE {table} SET (autovacuum_enabled = false); ANALYZE {table}")).await;
         }
@@ -161,4 +166,57 @@ async fn what_the_console_reads_is_bounded() {
         found.extend(excesses(&mut prepared(&database).await, &format!("{version}, fresh statistics")).await);
     }
     assert!(found.is_empty(), "{found:#?}");
+}
+
+/// Rows that any node of a plan returned or discarded. Unlike [`rows_read`], it has the pairs that a join compared.
+fn rows_handled(node: &Value) -> f64 {
+    let of = |name: &str| node[name].as_f64().unwrap_or(0.0);
+    let own = of("Actual Rows") + of("Rows Removed by Filter") + of("Rows Removed by Join Filter");
+    own * of("Actual Loops") + node["Plans"].as_array().into_iter().flatten().map(rows_handled).sum::<f64>()
+}
+
+#[tokio::test]
+async fn the_cost_of_the_views_is_linear_in_the_gates_of_one_aggregate() {
+    const MESSAGES: u32 = 4_000;
+    // As after a repair that ended out of order: the late messages are gates behind their successors.
+    let load = format!(
+        "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, available_at)
+         SELECT 'order', 'hot', 'e', '{{}}', CASE WHEN n > {MESSAGES} / 2 THEN 'dead' ELSE 'pending' END,
+                now() + CASE WHEN n > {MESSAGES} / 4 THEN interval '1 hour' ELSE interval '0' END
+         FROM generate_series(1, {MESSAGES}) AS n"
+    );
+    let all_ids = format!("('{{{}}}', '{{}}')", (1..=MESSAGES).map(|id| id.to_string()).collect::<Vec<_>>().join(","));
+    let cases = [
+        (include_str!("../../src/inspect/sql/stats_waiting.sql"), "", "enable_seqscan = on"),
+        (
+            include_str!("../../src/inspect/sql/sample_take.sql"),
+            "(0, '0001-01-01', '0001-01-01')",
+            "enable_bitmapscan = off",
+        ),
+        (include_str!("../../src/inspect/sql/blocked.sql"), &all_ids, "enable_seqscan = off"),
+    ];
+
+    for (postgres, version) in Postgres::all() {
+        let database = Database::on(postgres).await;
+        let mut connection = database.store().await.pool().acquire().await.unwrap().detach();
+        run(&mut connection, "ALTER TABLE outbox SET (autovacuum_enabled = false); ANALYZE outbox").await;
+        run(&mut connection, &load).await;
+
+        for statistics in ["stale", "fresh"] {
+            for (sql, arguments, setting) in cases {
+                run(&mut connection, &format!("BEGIN; SET LOCAL {setting}; PREPARE view AS {sql}")).await;
+                let explain = format!("EXPLAIN (ANALYZE, TIMING OFF, FORMAT JSON) EXECUTE view {arguments}");
+                let plan: Value = sqlx::query_scalar(AssertSqlSafe(explain)).fetch_one(&mut connection).await.unwrap();
+                run(&mut connection, "DEALLOCATE view; ROLLBACK").await;
+
+                let per_message = rows_handled(&plan[0]["Plan"]) / f64::from(MESSAGES);
+                let caller = sql.split_whitespace().nth(3).unwrap();
+                assert!(
+                    per_message < 30.0,
+                    "{version}, {statistics} statistics: {caller} {per_message} rows a message"
+                );
+            }
+            run(&mut connection, "ANALYZE outbox").await;
+        }
+    }
 }

@@ -312,6 +312,7 @@ const GUARDS: &[Guard] = &[
             "outbox_sample_pkey",
             "outbox_hold_pkey",
             "outbox_failure_open",
+            "outbox_wait_pkey",
             "outbox_pkey",
             "pg_class_oid_index",
         ],

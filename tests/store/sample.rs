@@ -201,3 +201,49 @@ async fn a_message_that_is_claimed_is_in_processing_and_has_an_attempt() {
     let found = sample(&store).await;
     assert_eq!((found.pending, found.processing, found.by_attempts), (1, 1, vec![1, 1, 0, 0, 0, 0, 0]));
 }
+
+/// Makes the first message of each of these aggregates the gate of a wait for a predecessor.
+async fn wait_at_first_message(store: &Store, pattern: &str) {
+    let insert = "INSERT INTO outbox_wait (aggregate_id, message_id)
+                  SELECT aggregate_id, min(id) FROM outbox WHERE aggregate_id LIKE $1 GROUP BY aggregate_id";
+    sqlx::query(insert).bind(pattern).execute(store.pool()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_wait_for_a_predecessor_is_no_gate_and_its_messages_have_no_age() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    // The gate of the wait, a successor, and a late message.
+    let values = "CASE WHEN n = 2 THEN 'pending' ELSE 'dead' END, now() - interval '1 hour', now() - interval '1 hour'";
+    fill(&store, 3, "'order-1'", "status, created_at, available_at", values).await;
+    wait_at_first_message(&store, "order-1").await;
+
+    let found = sample(&store).await;
+    assert_eq!((found.gated_aggregates, found.oldest_gate), (0, None));
+    assert_eq!((found.oldest_pending, found.oldest_due), (None, None));
+    // The alert on the backlog subtracts these.
+    assert_eq!(found.waiting_behind_gates, 1);
+    assert_eq!(store.stats().await.unwrap().gated_aggregates, 0);
+}
+
+#[tokio::test]
+async fn a_gate_in_front_of_a_wait_still_counts() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    fill(&store, 2, "'order-1'", "status", "'dead'").await;
+    execute(&store, "INSERT INTO outbox_wait (aggregate_id, message_id) VALUES ('order-1', 2)").await;
+
+    assert_eq!(sample(&store).await.gated_aggregates, 1);
+    assert_eq!(store.stats().await.unwrap().gated_aggregates, 1);
+}
+
+#[tokio::test]
+async fn the_late_messages_of_a_wait_hide_no_other_gate() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    fill(&store, 10_002, "'waiting'", "status", "'dead'").await;
+    wait_at_first_message(&store, "waiting").await;
+    fill(&store, 1, "'order-1'", "status", "'dead'").await;
+
+    assert_eq!(sample(&store).await.gated_aggregates, 1);
+}

@@ -9,23 +9,28 @@ use serde::Serialize;
 use crate::cli::options::filter::FilterArgs;
 use crate::cli::options::page::{Cursor, Sort, cursor, order};
 use crate::cli::output::Output;
-use crate::display::gates::{error_cell, explanations};
+use crate::display::gates::{error_cell, explanations_without_waits};
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::display::suggestion::literal;
 use crate::display::text::{self, age, one_line};
+use crate::display::waits::{WaitRemedies, WaitWithCommands};
 use crate::inspect::blocked::{self, Blocked, Group, HeadState};
 use crate::inspect::gate_kinds::KindCounts;
 use crate::inspect::gates::{self, GateFilter, GateOrder, MOST_COUNTED, Waiting};
 use crate::inspect::show::Row;
+use crate::inspect::waits::{self, Wait, WaitSummary};
 use crate::message::MessageId;
 use crate::model::gate_kind::GateKind;
 use crate::model::outcome::without_response;
 use crate::options::database::DatabaseArgs;
 use crate::store::{Store, StoreError};
+use crate::system::System;
 use crate::{inbox, inspect};
 
 /// The longest cause in a table, in characters.
 const CAUSE_CHARS: usize = 100;
+/// How many waits for a predecessor a summary lists.
+pub(super) const LISTED_WAITS: u32 = 10;
 const WAITING: &str = "no retry is needed: end the hold in `outbox holds`, or the failure in `outbox status`";
 
 /// Which blocked aggregates to list.
@@ -73,7 +78,18 @@ struct Head<'a> {
 #[derive(Serialize)]
 struct Page<'a> {
     blocked: Vec<WithReceipt<'a, Head<'a>>>,
+    /// Those of the listed aggregates that lack a predecessor.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    waits: Vec<WaitWithCommands<'a>>,
     next_after: Option<Cursor>,
+}
+
+#[derive(Serialize)]
+struct Causes<'a> {
+    causes: Vec<DetailedCause<'a>>,
+    /// The first of the aggregates that lack a predecessor.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    waits: Vec<WaitWithCommands<'a>>,
 }
 
 /// The blocked aggregates of one cause.
@@ -123,13 +139,23 @@ impl Cause {
     }
 }
 
-/// Prints a page of blocked aggregates, or their causes.
-pub(crate) async fn execute(args: BlockedArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+/// Prints a page of blocked aggregates, or their causes, for each selected part.
+pub(crate) async fn execute(args: BlockedArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    let parts = system.selected().into_iter().map(|part| (part, (args.clone(), system.wait_remedies(part))));
+    system.each(parts, output, print).await
+}
+
+async fn print(
+    (args, remedies): (BlockedArgs, WaitRemedies),
+    database: &DatabaseArgs,
+    output: Output,
+) -> anyhow::Result<()> {
     let order = order(args.sort, args.after)?;
     let store = database.open().await?;
     let filter = args.filter.filter(&store).await?;
     let is_first_page = [GateOrder::OLDEST, GateOrder::NEWEST, GateOrder::WIDEST].contains(&order);
-    let none = if filter == GateFilter::default() && !args.filter.only_dead() && is_first_page {
+    let lists_all = filter == GateFilter::default() && !args.filter.only_dead() && is_first_page;
+    let none = if lists_all {
         // Without `--schema`, an inbox's operator reads the outbox beside it.
         format!("no aggregate is blocked in {}", one_line(&inspect::surroundings(&store).await?.place()))
     } else {
@@ -144,12 +170,20 @@ pub(crate) async fn execute(args: BlockedArgs, database: &DatabaseArgs, output: 
         let causes: Vec<_> = blocked::group(&found).into_iter().map(Cause::of).collect();
         let sample_ids: Vec<_> = causes.iter().map(|cause| cause.sample_id).collect();
         let samples = rows_by_id(&store, &sample_ids).await?;
-        let document = serde_json::json!({ "causes": detailed(&causes, &found, &samples) });
-        return output.write_or_warn(
-            &document,
-            warning,
-            || if causes.is_empty() { none } else { causes_text(&causes) },
-        );
+
+        let waiting = found.iter().filter(|head| head.kind == Some(GateKind::MissingPredecessor));
+        let first = waiting.take(LISTED_WAITS as usize).map(|head| &*head.seen.aggregate_id);
+        let (waits, wait_count) =
+            read_waits(&store, first.chain(filter.aggregate.as_deref()).collect(), lists_all).await?;
+
+        let document = Causes {
+            causes: detailed(&causes, &found, &samples),
+            waits: waits.iter().map(|wait| remedies.document(wait)).collect(),
+        };
+        return output.write_or_warn(&document, warning, || {
+            let waits = remedies.text(&waits, wait_count);
+            if causes.is_empty() { only_waits(none, waits) } else { causes_text(&causes, waits) }
+        });
     }
 
     let next_after = keep_page(&mut found, order, args.limit.into());
@@ -161,9 +195,27 @@ pub(crate) async fn execute(args: BlockedArgs, database: &DatabaseArgs, output: 
     let receipts = inbox::receipts(&store, &ids).await?;
     let heads: Vec<_> = found.iter().map(|it| head(it, rows.get(&it.seen.id), waiting.get(&it.seen.id))).collect();
     let blocked = heads.iter().map(|head| WithReceipt { message: head, received: receipts.get(&head.id) }).collect();
-    output.write_or_warn(&Page { blocked, next_after }, warning, || {
-        if heads.is_empty() { none } else { heads_text(&heads, &receipts, next_after) }
+
+    let aggregates = heads.iter().map(|head| head.aggregate_id).chain(filter.aggregate.as_deref());
+    let (waits, wait_count) = read_waits(&store, aggregates.collect(), lists_all).await?;
+    let page = Page { blocked, waits: waits.iter().map(|wait| remedies.document(wait)).collect(), next_after };
+    output.write_or_warn(&page, warning, || {
+        let waits = remedies.text(&waits, wait_count);
+        if heads.is_empty() { only_waits(none, waits) } else { heads_text(&heads, &receipts, waits, next_after) }
     })
+}
+
+/// The waits of these aggregates. With `lists_all`, also the oldest of the others, and the number of all waits: while
+/// the messages in front of a wait are being applied, its aggregate is not blocked yet.
+async fn read_waits(store: &Store, aggregates: Vec<&str>, lists_all: bool) -> Result<(Vec<Wait>, u64), StoreError> {
+    let all = if lists_all { waits::summary(store, LISTED_WAITS).await? } else { WaitSummary::default() };
+    let aggregates: Vec<_> = aggregates.into_iter().chain(all.oldest.iter().map(|wait| &*wait.aggregate_id)).collect();
+    Ok((waits::of_aggregates(store, &aggregates).await?, all.aggregates))
+}
+
+/// The text for a list without a blocked aggregate.
+fn only_waits(none: String, waits: Option<String>) -> String {
+    [none].into_iter().chain(waits).collect::<Vec<_>>().join("\n\n")
 }
 
 /// Any id is a cursor here, since scripts may begin with a negative one.
@@ -233,7 +285,7 @@ pub(super) async fn causes(store: &Store, filter: &GateFilter) -> Result<Vec<Cau
     Ok(blocked::group(&heads).into_iter().map(Cause::of).collect())
 }
 
-fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<Cursor>) -> String {
+fn heads_text(heads: &[Head<'_>], receipts: &Receipts, waits: Option<String>, next_after: Option<Cursor>) -> String {
     let rows = heads.iter().map(|head| {
         [
             id_cell(head.id, receipts),
@@ -253,8 +305,10 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<Cursor
     let header = [id_heading(receipts), "aggregate", "event", "state", "age", "waiting", "cause", "why"];
 
     let kinds: KindCounts = heads.iter().filter_map(|head| Some((head.kind?, head.id))).collect();
+    let are_all_waits = heads.iter().all(|head| head.kind == Some(GateKind::MissingPredecessor));
     let next = match next_after {
         Some(after) => format!("more: repeat with --after {after}; grouped: `outbox blocked --by-cause`"),
+        None if are_all_waits => "details: `outbox history AGGREGATE`".to_owned(),
         None if !heads.iter().any(|head| head.state.is_retryable()) => WAITING.to_owned(),
         None if kinds.needs_decision() => "advice for each cause: `outbox blocked --by-cause`".to_owned(),
         None => {
@@ -263,13 +317,14 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<Cursor
     };
 
     let mut paragraphs = vec![text::fitted(header, rows.collect(), &["age", "event", "waiting"])];
-    paragraphs.extend(explanations(&kinds));
+    paragraphs.extend(waits);
+    paragraphs.extend(explanations_without_waits(&kinds));
     paragraphs.push(next);
     paragraphs.join("\n\n")
 }
 
-/// `causes` is not empty.
-pub(super) fn causes_text(causes: &[Cause]) -> String {
+/// `causes` is not empty. `waits` explains those of them that are waits for a predecessor.
+pub(super) fn causes_text(causes: &[Cause], waits: Option<String>) -> String {
     let rows = causes.iter().map(|cause| {
         let states: Vec<_> = cause.states.iter().map(|(state, count)| format!("{count} {}", state.label())).collect();
         let why = error_cell(cause.kinds.needing_decision().map(|(kind, _)| kind), &cause.text, CAUSE_CHARS);
@@ -285,7 +340,8 @@ pub(super) fn causes_text(causes: &[Cause]) -> String {
     let table =
         text::fitted(["cause", "blocked", "waiting", "oldest", "sample", "why"], rows.collect(), &["sample", "oldest"]);
     let mut paragraphs = vec![table];
-    paragraphs.extend(explanations(&KindCounts::total(causes.iter().map(|cause| &cause.kinds))));
+    paragraphs.extend(waits);
+    paragraphs.extend(explanations_without_waits(&KindCounts::total(causes.iter().map(|cause| &cause.kinds))));
     paragraphs.push(next_step(causes));
     paragraphs.join("\n\n")
 }

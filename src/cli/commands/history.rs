@@ -8,6 +8,7 @@ use crate::cli::output::Output;
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::display::suggestion::completed;
 use crate::display::text::{self, one_line, precise_time};
+use crate::display::waits::{WaitRemedies, WaitWithCommands, lacks};
 use crate::inbox::effects::Effect;
 use crate::input::name::Name;
 use crate::input::time::moment;
@@ -16,6 +17,7 @@ use crate::inspect::audit::Answered;
 use crate::inspect::behind::OwedMessages;
 use crate::inspect::history::{History, HistoryPart, resolutions};
 use crate::inspect::show::Row;
+use crate::inspect::waits::{self, Wait};
 use crate::message::{MessageId, Status};
 use crate::model::moment::Moment;
 use crate::model::target::HoldKind;
@@ -54,6 +56,9 @@ struct Document<'a> {
     /// Only on the first page.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unordered: Vec<Listed<'a>>,
+    /// What the aggregate lacks in this inbox.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    wait: Option<WaitWithCommands<'a>>,
     answers: &'a [Answered],
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     resends: &'a [Resent],
@@ -85,10 +90,15 @@ pub(crate) async fn execute(args: HistoryArgs, system: &System, output: Output) 
             parts = found;
         }
     }
-    system.one_or_each(parts.into_iter().map(|part| (part, args.clone())), output, print).await
+    let parts = parts.into_iter().map(|part| (part, (args.clone(), system.wait_remedies(part))));
+    system.one_or_each(parts, output, print).await
 }
 
-async fn print(args: HistoryArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+async fn print(
+    (args, remedies): (HistoryArgs, WaitRemedies),
+    database: &DatabaseArgs,
+    output: Output,
+) -> anyhow::Result<()> {
     let HistoryArgs { aggregate, since, before, limit, within } = args;
     let part = HistoryPart { before, since: None, limit, within: within.0 };
 
@@ -103,12 +113,13 @@ async fn print(args: HistoryArgs, database: &DatabaseArgs, output: Output) -> an
     let may_have_more = unordered.len() == limit as usize;
     unordered.retain(|row| since.is_none_or(|since| row.created_at >= since));
 
-    let records = Records::read(&store, &history, &unordered).await?;
+    let records = Records::read(&store, &aggregate, &history, &unordered).await?;
     let document = Document {
         aggregate_id: &aggregate,
         since,
         messages: records.listed(&history.messages),
         unordered: records.listed(&unordered),
+        wait: records.wait.as_ref().map(|wait| remedies.document(wait)),
         answers: &records.answers,
         resends: &records.resends,
         next_before: history.next_before,
@@ -122,6 +133,8 @@ async fn print(args: HistoryArgs, database: &DatabaseArgs, output: Output) -> an
         if !history.messages.is_empty() {
             parts.push(records.table(&history.messages));
         }
+
+        parts.extend(remedies.text(records.wait.as_slice(), 0).map(completed));
 
         if let Some(last) = unordered.last() {
             let example = one_line(&last.aggregate_id);
@@ -150,10 +163,11 @@ struct Records {
     resends: Vec<Resent>,
     /// The aggregate types without a route.
     unrouted: Vec<String>,
+    wait: Option<Wait>,
 }
 
 impl Records {
-    async fn read(store: &Store, history: &History, unordered: &[Row]) -> Result<Self, StoreError> {
+    async fn read(store: &Store, aggregate: &str, history: &History, unordered: &[Row]) -> Result<Self, StoreError> {
         let ids: Vec<_> = history.messages.iter().chain(unordered).map(|row| row.id).collect();
         let of_unordered = resolutions(store, &ids[history.messages.len()..]).await?;
         let troubles = registry::troubles(store).await?.into_iter();
@@ -163,6 +177,7 @@ impl Records {
             owed: OwedMessages::read(store, &ids).await?,
             resends: resend::resent(store, &ids).await?,
             unrouted: troubles.filter(|known| known.kind == HoldKind::AggregateType).map(|known| known.name).collect(),
+            wait: waits::of_aggregate(store, aggregate).await?,
         })
     }
 
@@ -175,7 +190,7 @@ impl Records {
     }
 
     fn table(&self, messages: &[Row]) -> String {
-        let Self { answers, receipts, owed, resends, unrouted } = self;
+        let Self { answers, receipts, owed, resends, unrouted, wait } = self;
 
         let rows = messages.iter().map(|row| {
             let answers = answers.iter().filter(|answer| answer.name == row.id.to_string());
@@ -191,7 +206,8 @@ impl Records {
             // A debt comes first, since a terminal cuts the end of the line.
             let owed_to = owed.inboxes(row.id);
             let debt = (!owed_to.is_empty()).then(|| format!("still owed to {}", owed_to.join(" and ")));
-            let mut events: Vec<_> = debt.into_iter().chain([story(row, answers, unrouted)]).collect();
+            let state = state(row, unrouted, wait.as_ref());
+            let mut events: Vec<_> = debt.into_iter().chain([story(row, answers, state)]).collect();
             events.extend(resends.iter().filter(|resent| resent.message_id == row.id).map(display::resend::event));
 
             [
@@ -212,7 +228,7 @@ fn time(at: DateTime<Utc>) -> String {
 }
 
 /// Operator actions on the message, then its current state.
-fn story<'a>(row: &Row, answers: impl Iterator<Item = &'a Answered>, unrouted: &[String]) -> String {
+fn story<'a>(row: &Row, answers: impl Iterator<Item = &'a Answered>, state: String) -> String {
     let mut story = Vec::new();
     let mut skipped_by = None;
 
@@ -238,12 +254,20 @@ fn story<'a>(row: &Row, answers: impl Iterator<Item = &'a Answered>, unrouted: &
             let by = skipped_by.map_or_else(String::new, |by| format!(" by {by}"));
             format!("skipped {}{by}: {reason}", time(at))
         }
-        _ => state(row, unrouted),
+        _ => state,
     });
     story.join(", ")
 }
 
-fn state(row: &Row, unrouted: &[String]) -> String {
+fn state(row: &Row, unrouted: &[String], wait: Option<&Wait>) -> String {
+    match wait {
+        Some(wait) if wait.message_id == row.id => return format!("waits for {}", lacks(wait)),
+        Some(wait) if wait.holds_back(row.id) && row.status == Status::Pending => {
+            return format!("waits behind message {}", wait.message_id);
+        }
+        _ => {}
+    }
+
     let error =
         |text: &str| row.last_error.as_ref().map_or_else(|| text.to_owned(), |error| format!("{text}: {error}"));
     match (row.status, &row.waits_behind, &row.held) {

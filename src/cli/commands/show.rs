@@ -12,6 +12,7 @@ use crate::cli::output::Output;
 use crate::display::inbox::identity;
 use crate::display::suggestion::completed;
 use crate::display::text::{self, one_line};
+use crate::display::waits::{WaitRemedies, WaitWithCommands};
 use crate::inbox::Receipt;
 use crate::inbox::external::{self, Repeat};
 use crate::input::message_ref::MessageRef;
@@ -62,6 +63,9 @@ struct Document<'a> {
     /// The advice for each kind of gate that a dead message is, the most serious first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     gate_kinds: Vec<&'static Guidance>,
+    /// The wait for a predecessor that holds it back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    wait: Option<WaitWithCommands<'a>>,
     /// Operator actions, oldest first.
     history: &'a [Answered],
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
@@ -131,7 +135,7 @@ pub(crate) async fn execute(mut args: ShowArgs, system: &System, output: Output)
     }
     let parts = parts.into_iter().map(|part| {
         let connect = [args.connect.clone(), elsewhere(system, part)].concat();
-        (part, ShowArgs { connect, ..args.clone() })
+        (part, (ShowArgs { connect, ..args.clone() }, system.wait_remedies(part)))
     });
     system.one_or_each(parts, output, show).await
 }
@@ -142,7 +146,11 @@ fn elsewhere(system: &System, part: &Part) -> Vec<Connect> {
     reachable.map(|other| Connect::of_service(&other.service, &other.schema, None)).collect()
 }
 
-async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+async fn show(
+    (args, remedies): (ShowArgs, WaitRemedies),
+    database: &DatabaseArgs,
+    output: Output,
+) -> anyhow::Result<()> {
     let store = database.open().await?;
     let id = args.id.resolve(&store).await?;
 
@@ -166,6 +174,8 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
     let resends = resend::resent(&store, &[id]).await?;
     let failures = inspect::failures(&store, id).await?;
     let kinds = inspect::gate_kinds(&store, &[id]).await?;
+    let wait = inspect::waits::of_aggregate(&store, &row.aggregate_id).await?;
+    let wait = wait.filter(|wait| wait.holds_back(id) && row.done_at.is_none());
 
     let contents = if args.payload { inspect::contents(&store, id).await? } else { None };
     let replaced = if args.payload { operator::replaced_contents(&store, id).await? } else { Vec::new() };
@@ -187,6 +197,7 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
         received,
         owed_to: &owed_to,
         gate_kinds: kinds.all(id).iter().map(|kind| kind.guidance()).collect(),
+        wait: wait.as_ref().map(|wait| remedies.document(wait)),
         history: &history,
         resends: &resends,
         failures: &failures,
@@ -218,7 +229,9 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
             String::new()
         };
 
-        let advice = display::gates::advice(id, kinds.all(id), args.payload).or_else(|| {
+        // No decision on a gate helps before the wait has ended.
+        let advice = remedies.text(wait.as_slice(), 0);
+        let advice = advice.or_else(|| display::gates::advice(id, kinds.all(id), args.payload)).or_else(|| {
             can_unskip.then(|| format!("To have it applied after all, run `outbox unskip row:{id} --reason TEXT`."))
         });
         let advice = advice.map(|advice| format!("\n\n{}", completed(advice))).unwrap_or_default();

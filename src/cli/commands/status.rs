@@ -1,5 +1,7 @@
 //! `outbox status`
 
+use std::num::NonZeroU64;
+
 use chrono::SecondsFormat;
 use serde::Serialize;
 
@@ -7,6 +9,7 @@ use super::blocked::{self, Cause};
 use crate::cli::output::Output;
 use crate::display::sentence::safe;
 use crate::display::text::{self, age, exact_name, one_line};
+use crate::display::waits::{WaitRemedies, WaitWithCommands};
 use crate::inbox::discards::Discard;
 use crate::inbox::effects::{Blocker, Contradictions};
 use crate::inbox::external::{ChangedRepeats, Unhandled};
@@ -22,10 +25,11 @@ use crate::options::database::DatabaseArgs;
 use crate::registry::lease::{RouteConflict, RouteLease};
 use crate::registry::{InTrouble, WaitsForRoute};
 use crate::resend::records::Resend;
+use crate::system::System;
 use crate::{display, inbox, inspect, registry, resend, without_inbox};
 
 #[derive(Serialize)]
-struct Document {
+struct Document<'a> {
     #[serde(flatten)]
     stats: Stats,
     blocked_aggregates: u64,
@@ -34,6 +38,12 @@ struct Document {
     /// The ten largest.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     blocked_causes: Vec<Cause>,
+    /// Of an inbox: how many aggregates lack a predecessor.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting_aggregates: Option<NonZeroU64>,
+    /// The ten oldest of those.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    waits: Vec<WaitWithCommands<'a>>,
     /// Destinations that are down, and aggregate types without a route.
     troubles: Vec<InTrouble>,
     /// Of direct routes. What they are owed counts as done in `stats`.
@@ -130,8 +140,12 @@ fn handler_reports(leases: &[RouteLease]) -> Vec<HandlerReport> {
     reports
 }
 
-/// Prints the state of the outbox.
-pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+/// Prints the state of each selected outbox and inbox.
+pub(crate) async fn execute(system: &System, output: Output) -> anyhow::Result<()> {
+    system.each(system.selected().into_iter().map(|part| (part, system.wait_remedies(part))), output, print).await
+}
+
+async fn print(remedies: WaitRemedies, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
 
     let troubles = registry::troubles(&store).await?;
@@ -145,6 +159,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
     let late_messages = without_inbox::late_checks(&store).await;
     let broken_adoptions = inspect::broken_adoptions(&store).await?;
     let causes = blocked::causes(&store, &GateFilter::default()).await?;
+    let waits = inspect::waits::summary(&store, blocked::LISTED_WAITS).await?;
     let stats = inspect::stats(&store).await?;
     let leases = registry::route_leases(&store).await?;
 
@@ -155,6 +170,8 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
         blocked_aggregates: causes.iter().map(|cause| cause.aggregates).sum(),
         waiting_behind_blocked: causes.iter().map(|cause| cause.waiting).sum(),
         blocked_causes: causes.into_iter().take(10).map(Cause::without_response).collect(),
+        waiting_aggregates: NonZeroU64::new(waits.aggregates),
+        waits: waits.oldest.iter().map(|wait| remedies.document(wait)).collect(),
         troubles,
         inboxes_behind: behind.into_iter().map(InboxReport::new).collect(),
         handlers: handler_reports(&leases),
@@ -182,7 +199,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
         lacks_dispatcher: has_work && leases.is_empty(),
         stats,
     };
-    output.write(&document, || text(&document))
+    output.write(&document, || text(&document, remedies.text(&waits.oldest, waits.aggregates)))
 }
 
 fn text(
@@ -191,6 +208,8 @@ fn text(
         blocked_aggregates,
         waiting_behind_blocked,
         blocked_causes,
+        waiting_aggregates: _,
+        waits: _,
         troubles,
         inboxes_behind,
         handlers,
@@ -212,7 +231,8 @@ fn text(
         late_messages,
         broken_adoptions,
         unfinished_resends,
-    }: &Document,
+    }: &Document<'_>,
+    waits: Option<String>,
 ) -> String {
     let depth = stats.depth.iter().map(|depth| [depth.status.clone(), depth.count.to_string()]);
     let is_owed = inboxes_behind.iter().any(|it| it.behind.may_lack_messages());
@@ -250,9 +270,7 @@ fn text(
         let attempts = stats.attempts.iter().map(|spent| [spent.attempts.to_string(), spent.count.to_string()]);
         parts.push(text::table(["attempts", "undelivered messages"], attempts));
     }
-    if !blocked_causes.is_empty() {
-        parts.push(blocked::causes_text(blocked_causes));
-    }
+    parts.extend(if blocked_causes.is_empty() { waits } else { Some(blocked::causes_text(blocked_causes, waits)) });
     if !troubles.is_empty() {
         parts.push(failures(troubles));
     }

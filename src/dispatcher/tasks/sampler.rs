@@ -153,15 +153,20 @@ async fn sample(store: &Store, interval: Duration, discards: &mut DiscardCounter
     count_guard_waits(store).await?;
     metrics::set(&metrics::BROKEN_ADOPTIONS, inspect::broken_adoptions(store).await?.len() as f64);
     metrics::set(&metrics::WAITING_MOVES, inspect::move_holds(store).await?.waiting as f64);
+
+    let is_inbox = inbox::is_inbox(store).await?;
+    let waits = if is_inbox { count_waits(store).await? } else { 0 };
+
     let mut counts = blocked::count_without_gates(store).await?;
-    let sample = inspect::sample(store, interval, counts.iter().map(|count| count.aggregates as i64).sum()).await?;
+    let blocked_without_gate = waits + counts.iter().map(|count| count.aggregates).sum::<u64>();
+    let sample = inspect::sample(store, interval, blocked_without_gate as i64).await?;
     let (aggregates, waiting) = (sample.gated_aggregates, sample.waiting_behind_gates);
     counts.push(Count { state: HeadState::Dead, aggregates, waiting });
     for Count { state, aggregates, waiting } in counts {
         metrics::set_of(&metrics::BLOCKED, state.as_str(), aggregates as f64);
         metrics::set_of(&metrics::BEHIND_BLOCKED, state.as_str(), waiting as f64);
     }
-    let is_inbox = inbox::is_inbox(store).await?;
+
     if is_inbox {
         let gaps = inbox::gaps::gaps(store).await?;
         metrics::set(&metrics::GAPS, gaps.iter().map(|gap| gap.partitions.len()).sum::<usize>() as f64);
@@ -172,6 +177,15 @@ async fn sample(store: &Store, interval: Duration, discards: &mut DiscardCounter
         count_contradictions(store, interval).await?;
     }
     Ok(sample)
+}
+
+/// Returns how many aggregates wait for a predecessor. Unlike the other ages, this one does not grow between samples,
+/// since a wait of a second would then look like a long one.
+async fn count_waits(store: &Store) -> Result<u64, StoreError> {
+    let waits = inspect::waits::summary(store, 0).await?;
+    metrics::set(&metrics::WAITING_AGGREGATES, waits.aggregates as f64);
+    metrics::set(&metrics::OLDEST_WAIT, waits.oldest_seconds);
+    Ok(waits.aggregates)
 }
 
 impl DiscardCounter {

@@ -4,6 +4,8 @@
 --
 -- A clock that was set back must not end sampling: a sample from the future is too old as well.
 -- $2 and $3 are where the indexes of due and of leased rows start: see fronts.sql.
+--
+-- A wait for a predecessor has its own alert. So its gate and the messages behind that count in no age, and as no gate.
 WITH turn AS MATERIALIZED (
     SELECT s.one
     FROM outbox_sample AS s
@@ -13,23 +15,23 @@ WITH turn AS MATERIALIZED (
 ), ready AS MATERIALIZED (
     -- those that became due first, and those that become due last: the oldest of a backlog are among the former, those with
     -- the longest backoff among the latter
-    (SELECT o.id, outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at) AS due_at, o.attempts
+    (SELECT o.id, o.aggregate_id, outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at) AS due_at, o.attempts
      FROM outbox AS o
      WHERE o.status = 'pending' AND NOT o.parked AND o.available_at >= $2::timestamptz
      ORDER BY o.available_at, o.id
      LIMIT 1000)
     UNION
-    (SELECT o.id, outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at) AS due_at, o.attempts
+    (SELECT o.id, o.aggregate_id, outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at) AS due_at, o.attempts
      FROM outbox AS o
      WHERE o.status = 'pending' AND NOT o.parked AND o.available_at >= $2::timestamptz
      ORDER BY o.available_at DESC, o.id DESC
      LIMIT 1000)
     UNION
     -- scheduled messages can fill both ends, and hide those in backoff
-    SELECT o.id, outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at), o.attempts
+    SELECT o.id, o.aggregate_id, outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at), o.attempts
     FROM (SELECT f.message_id FROM outbox_failure AS f WHERE f.is_open ORDER BY f.message_id LIMIT 100) AS retried
     CROSS JOIN LATERAL (
-        SELECT o.id, o.status, o.parked, o.attempts, o.created_at, o.scheduled_at, o.available_at, o.first_tried_at
+        SELECT o.id, o.aggregate_id, o.status, o.parked, o.attempts, o.created_at, o.scheduled_at, o.available_at, o.first_tried_at
         FROM outbox AS o
         WHERE o.id = retried.message_id
         LIMIT 1) AS o
@@ -42,7 +44,10 @@ WITH turn AS MATERIALIZED (
     ORDER BY o.lease_until, o.id
     LIMIT 10001
 ), moving AS MATERIALIZED (
-    SELECT r.due_at, r.attempts FROM ready AS r
+    SELECT r.due_at, r.attempts
+    FROM ready AS r
+    WHERE NOT (EXISTS (SELECT FROM outbox_wait) AND EXISTS (
+        SELECT FROM outbox_wait AS w WHERE w.aggregate_id = r.aggregate_id AND w.message_id <= r.id OFFSET 0))
     UNION ALL
     SELECT l.due_at, l.attempts FROM leased AS l
 ), due AS MATERIALIZED (
@@ -57,14 +62,21 @@ WITH turn AS MATERIALIZED (
     FROM outbox AS o
     WHERE o.status = 'dead'
     ORDER BY o.id
-    LIMIT 10001
+    -- a purged queue can leave so many waits that they would hide every other gate
+    LIMIT CASE WHEN EXISTS (SELECT FROM outbox_wait) THEN 50001 ELSE 10001 END
 ), gates AS MATERIALIZED (
-    SELECT d.aggregate_id, min(d.id) AS id
+    SELECT d.aggregate_id, min(d.id) AS id, min(d.due_at) FILTER (WHERE d.due_at <= clock_timestamp()) AS due_at
     FROM dead AS d
     GROUP BY d.aggregate_id
+), gated AS MATERIALIZED (
+    SELECT g.due_at
+    FROM gates AS g
+    WHERE NOT (EXISTS (SELECT FROM outbox_wait) AND EXISTS (
+        SELECT FROM outbox_wait AS w WHERE w.aggregate_id = g.aggregate_id AND w.message_id <= g.id OFFSET 0))
+    LIMIT 10001
 ), behind AS MATERIALIZED (
     SELECT w.id
-    FROM gates AS g
+    FROM (SELECT g.aggregate_id, g.id FROM gates AS g LIMIT 10001) AS g
     CROSS JOIN LATERAL (
         SELECT o.id
         FROM outbox AS o
@@ -107,7 +119,7 @@ WITH turn AS MATERIALIZED (
            (SELECT e.count FROM estimated AS e WHERE e.name = 'dead') AS dead,
            (SELECT e.count FROM estimated AS e WHERE e.name = 'parked') AS parked,
            (SELECT count(*) FROM leased AS l WHERE l.lease_until < now()) AS expired_leases,
-           (SELECT count(*) FROM gates) AS gated_aggregates,
+           (SELECT count(*) FROM gated) AS gated_aggregates,
            (SELECT count(*) FROM (SELECT FROM outbox_hold AS h WHERE h.kind = 'aggregate'
                                   ORDER BY h.name LIMIT 10000) AS few) AS held_aggregates,
            (SELECT count(*) FROM behind) AS waiting_behind_gates,
@@ -142,7 +154,7 @@ WITH turn AS MATERIALIZED (
                 LIMIT 1
             ) AS nearest ON true
             WHERE nearest.id IS NULL) AS oldest_due_at,
-           (SELECT min(d.due_at) FROM dead AS d WHERE d.due_at <= clock_timestamp()) AS oldest_gate_at,
+           (SELECT min(g.due_at) FROM gated AS g) AS oldest_gate_at,
            (SELECT o.done_at
             FROM outbox AS o
             WHERE o.status = 'done'

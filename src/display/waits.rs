@@ -1,0 +1,119 @@
+//! How the commands and the console word a wait for a predecessor, and the ways to end it.
+
+use serde::Serialize;
+
+use super::suggestion::literal;
+use super::text::{self, age, one_line};
+use crate::inspect::waits::{Missing, Wait};
+use crate::model::locator::{Locator, UrlSource};
+use crate::model::shell::shell_word;
+
+/// Stands for the URL of a producer that `outbox.toml` does not name.
+const PRODUCER_VARIABLE: &str = "PRODUCER_DATABASE_URL";
+
+/// The commands that end the waits of one inbox.
+#[derive(Clone, Debug)]
+pub(crate) struct WaitRemedies {
+    pub(crate) inbox: Locator,
+    /// Whether `outbox.toml` connects an outbox with it, so that a repair finds the producer by itself.
+    pub(crate) has_declared_producer: bool,
+}
+
+/// A wait as JSON.
+#[derive(Serialize)]
+pub(crate) struct WaitWithCommands<'a> {
+    #[serde(flatten)]
+    wait: &'a Wait,
+    repair_command: String,
+    stop_waiting_command: String,
+}
+
+impl WaitRemedies {
+    pub(crate) fn document<'a>(&self, wait: &'a Wait) -> WaitWithCommands<'a> {
+        let bare = |command: String| command.trim_matches('`').to_owned();
+        WaitWithCommands {
+            wait,
+            repair_command: bare(self.repair_command()),
+            stop_waiting_command: bare(self.stop_command(&wait.aggregate_id)),
+        }
+    }
+
+    /// What to do about these waits, a sentence for each case. Its commands are complete.
+    pub(crate) fn advice(&self, waits: &[Wait]) -> Vec<String> {
+        let missing: Vec<_> = waits.iter().flat_map(|wait| &wait.missing).collect();
+        let Some(first) = missing.first() else { return Vec::new() };
+
+        let repair = self.repair_command();
+        let mut advice = vec![if self.has_declared_producer {
+            format!("To bring back what is missing, run {repair}. All are then applied in order.")
+        } else {
+            format!(
+                "To bring back what is missing, set {PRODUCER_VARIABLE} to the database of the outbox {}, and run \
+                 {repair}. All are then applied in order.",
+                first.source
+            )
+        }];
+
+        advice.push(match waits {
+            [only] => format!("If it is gone for good, go on without it: {}.", self.stop_command(&only.aggregate_id)),
+            _ => format!("If one is gone for good, go on without it: {}.", self.stop_command("AGGREGATE")),
+        });
+
+        if missing.iter().any(|message| message.is_from_topic) {
+            advice.push(format!(
+                "If the topic's subscription filters on a header or the body, the inbox waits in vain: set its \
+                 `wait-for-predecessors = false`, and run {}.",
+                self.inbox.command(if self.inbox.service.is_some() {
+                    "migrate"
+                } else {
+                    "migrate --inbox --wait-for-predecessors=false"
+                })
+            ));
+        }
+        advice
+    }
+
+    /// For a terminal: a table of these waits, of `total` in all, and the advice. `None` without a wait.
+    pub(crate) fn text(&self, waits: &[Wait], total: u64) -> Option<String> {
+        if waits.is_empty() {
+            return None;
+        }
+
+        let rows = waits.iter().map(|wait| [literal(&wait.aggregate_id), age(wait.age_seconds), literal(&lacks(wait))]);
+        let mut lines = vec![text::wrapped(["waiting aggregate", "for", "missing message"], rows)];
+        if total > waits.len() as u64 {
+            lines.push(format!("and {} more", total - waits.len() as u64));
+        }
+
+        lines.extend(self.advice(waits).iter().map(|sentence| literal(sentence)));
+        Some(lines.join("\n"))
+    }
+
+    fn repair_command(&self) -> String {
+        const OPTIONS: &str = " --repair --reason TEXT";
+        if self.has_declared_producer {
+            return self.inbox.command(&format!("reconcile{OPTIONS}"));
+        }
+        let url = UrlSource::Variable(PRODUCER_VARIABLE.to_owned());
+        Locator { service: None, url, schema: None, ..self.inbox.clone() }.reconcile(&self.inbox, OPTIONS)
+    }
+
+    fn stop_command(&self, aggregate: &str) -> String {
+        let separator = if aggregate.starts_with('-') { "-- " } else { "" };
+        self.inbox.command(&format!("stop-waiting --reason TEXT {separator}{}", shell_word(aggregate)))
+    }
+}
+
+/// Such as `shop/12 (OrderPlaced)`.
+pub(crate) fn lacks(wait: &Wait) -> String {
+    if wait.missing.is_empty() {
+        return "nothing more: a dispatcher is about to put the messages in order".to_owned();
+    }
+
+    let name = |Missing { source, producer_id, event_type, .. }: &Missing| match event_type {
+        Some(event_type) => format!("{source}/{producer_id} ({event_type})"),
+        None => format!("{source}/{producer_id}"),
+    };
+    let names: Vec<_> = wait.missing.iter().map(name).collect();
+    one_line(&(names.join(", ") + if wait.has_more_missing { " and more" } else { "" }))
+}
