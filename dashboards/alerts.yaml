@@ -132,6 +132,39 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxgatetooold
           console_url: *causes
 
+      # A page: no later message of the aggregate is applied, and a lost one does not return by itself. No
+      # rule on gates or ages counts a wait. The metric is a duration, so it needs no `for`. A sample takes
+      # up to 18 s more, so with a scrape and an evaluation every 30 s, this fires within two minutes.
+      # While no dispatcher has a sample, as during a restart, the last value stands.
+      - alert: OutboxPredecessorMissing
+        expr: |
+          (
+            max by (namespace, outbox) (
+              outbox_oldest_wait_age_seconds{job="outbox"}
+              and on (namespace, outbox, instance)
+              topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"} > 0)
+            )
+            or last_over_time(
+              max by (namespace, outbox) (
+                outbox_oldest_wait_age_seconds{job="outbox"}
+                and on (namespace, outbox, instance)
+                topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"} > 0)
+              )[5m:15s]
+            )
+          ) > 40
+        labels:
+          severity: page
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}An aggregate has waited for a missing message
+            for {{ $value | humanizeDuration }}.
+          description: >-
+            Other aggregates continue. Run `outbox blocked
+            {{- if match "^[^.]+[.][^.]+$" $labels.outbox }} --service {{ $labels.outbox }}{{ end }}`, which
+            names the message and the command that brings it back.
+          runbook_url: docs/operations/runbook.md#outboxpredecessormissing
+          console_url: *overview
+
       # Reports a failing head minutes before it is dead. OutboxGateOpened and OutboxNoRoute cover the
       # states `dead` and `no_route`. A restart would reset `for`: the window bridges it, and `> 0`
       # ignores a dispatcher that has no sample yet. The fixed `state` label tells promtool that the
@@ -1101,8 +1134,30 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxunclassified
           console_url: *overview
 
-      # Only with --group-batching. The consumer does not apply the message on its own, so the first
-      # one pages.
+      # Nothing is wrong yet, but an inbox would not wait if the predecessor of such a message were lost.
+      - alert: OutboxUnlinkedMessages
+        expr: |
+          sum by (namespace, outbox, queue) (
+            (
+              max_over_time(outbox_unlinked_messages_total{job="outbox"}[1h])
+              unless last_over_time(outbox_unlinked_messages_total{job="outbox"}[1d] offset 1h) > 0
+            ) or (
+              outbox_unlinked_messages_total{job="outbox"} > 0
+              and on (namespace, instance) time() - process_start_time_seconds < 3600
+            ) or increase(outbox_unlinked_messages_total{job="outbox"}[1h])
+          ) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}Messages sent to {{ $labels.queue }} without
+            a link to their predecessor, within an hour: {{ $value | printf "%.0f" }}.
+          description: They have too many headers or bytes, so a loss before one of them can break the order.
+          runbook_url: docs/operations/runbook.md#outboxunlinkedmessages
+          console_url: *overview
+
+      # Only with --group-batching. An inbox waits for the retry, which takes seconds and must page nobody.
+      # If that wait lasts, OutboxPredecessorMissing pages.
       - alert: OutboxOrderGap
         expr: |
           sum by (namespace, outbox) (
@@ -1115,18 +1170,18 @@ groups:
             ) or increase(outbox_order_gaps_total{job="outbox"}[1h])
           ) > 0
         labels:
-          severity: page
+          severity: ticket
         annotations:
           summary: >-
             {{ with $labels.outbox }}{{ . }}: {{ end }}Messages overtaken by a later one of their
             aggregate, within an hour: {{ $value | printf "%.0f" }}.
           description: >-
-            Caused by group batching. Consumers store late messages until an operator admits them;
-            legacy consumers drop them.
+            Caused by group batching. An inbox that waits for predecessors needs nothing. Other
+            consumers have got these messages late, and may have dropped them.
           runbook_url: docs/operations/runbook.md#outboxordergap
           console_url: *overview
 
-      # The effect on consumers is that of an order gap.
+      # The later message could not name this one as its predecessor, so no inbox has waited.
       - alert: OutboxOrderInversion
         expr: |
           sum by (namespace, outbox) (

@@ -21,7 +21,7 @@ tests:
         expr: &firing count by (alertname, severity) (ALERTS{alertstate="firing", alertname!="OutboxDispatcherAbsent"})
         exp_samples: &all
           - {labels: '{alertname="OutboxDuplicatesPossible", severity="ticket"}', value: 1}
-          - {labels: '{alertname="OutboxOrderGap", severity="page"}', value: 1}
+          - {labels: '{alertname="OutboxOrderGap", severity="ticket"}', value: 1}
           - {labels: '{alertname="OutboxOrderInversion", severity="page"}', value: 1}
           - {labels: '{alertname="OutboxRecordsExpired", severity="page"}', value: 1}
           - {labels: '{alertname="OutboxStrandedHeads", severity="ticket"}', value: 1}

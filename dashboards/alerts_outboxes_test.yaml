@@ -19,6 +19,7 @@ tests:
       - {series: 'outbox_broken_adoptions{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
       - {series: 'outbox_receive_gaps{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
       - {series: 'outbox_unhandled_events{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
+      - {series: 'outbox_oldest_wait_age_seconds{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '90x92'}
       - {series: 'outbox_new_discarded_types{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
       - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '90x92'}
       - {series: 'outbox_guard_wait_info{job="outbox", namespace="prod", outbox="shard-1", instance="a", aggregate="order-90", waiters="session 2", holder="session 1"}', values: '1x92'}
@@ -42,6 +43,7 @@ tests:
       - {series: 'outbox_broken_adoptions{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
       - {series: 'outbox_receive_gaps{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
       - {series: 'outbox_unhandled_events{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
+      - {series: 'outbox_oldest_wait_age_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
       - {series: 'outbox_new_discarded_types{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
       - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '40x92'}
       - {series: 'outbox_guard_wait_info{job="outbox", namespace="prod", outbox="shard-2", instance="a", aggregate="order-40", waiters="session 2", holder="session 1"}', values: '1x92'}
@@ -65,6 +67,7 @@ tests:
       - {series: 'outbox_broken_adoptions{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
       - {series: 'outbox_receive_gaps{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
       - {series: 'outbox_unhandled_events{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
+      - {series: 'outbox_oldest_wait_age_seconds{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
       - {series: 'outbox_new_discarded_types{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
       - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '40x92'}
       - {series: 'outbox_guard_wait_info{job="outbox", namespace="staging", outbox="shard-1", instance="a", aggregate="order-40", waiters="session 2", holder="session 1"}', values: '1x92'}
@@ -92,6 +95,7 @@ tests:
           - {labels: '{alertname="OutboxAdoptionBroken", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxReceiveGap", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxUnhandledEvents", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
+          - {labels: '{alertname="OutboxPredecessorMissing", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxNewTypeDiscarded", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxGuardWait", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxMoveWaiting", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
@@ -209,6 +213,7 @@ tests:
       - {series: 'outbox_stranded_heads_total{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '0+1x34'}
       - {series: 'outbox_dedup_window_exceeded_total{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '0+1x34'}
       - {series: 'outbox_order_gaps_total{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '0+1x34'}
+      - {series: 'outbox_unlinked_messages_total{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="q.fifo"}', values: '0+1x34'}
       - {series: 'outbox_order_inversions_total{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '0+1x34'}
       - {series: 'outbox_outcomes_total{job="outbox", namespace="prod", outbox="shard-1", instance="a", class="unclassified"}', values: '0+1x34'}
       - {series: 'outbox_route_conflicts{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x34'}
@@ -226,6 +231,7 @@ tests:
       - {series: 'outbox_stranded_heads_total{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
       - {series: 'outbox_dedup_window_exceeded_total{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
       - {series: 'outbox_order_gaps_total{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
+      - {series: 'outbox_unlinked_messages_total{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="q.fifo"}', values: '0x34'}
       - {series: 'outbox_order_inversions_total{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
       - {series: 'outbox_outcomes_total{job="outbox", namespace="prod", outbox="shard-2", instance="a", class="unclassified"}', values: '0x34'}
       - {series: 'outbox_route_conflicts{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
@@ -243,6 +249,7 @@ tests:
       - {series: 'outbox_stranded_heads_total{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
       - {series: 'outbox_dedup_window_exceeded_total{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
       - {series: 'outbox_order_gaps_total{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
+      - {series: 'outbox_unlinked_messages_total{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="q.fifo"}', values: '0x34'}
       - {series: 'outbox_order_inversions_total{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
       - {series: 'outbox_outcomes_total{job="outbox", namespace="staging", outbox="shard-1", instance="a", class="unclassified"}', values: '0x34'}
       - {series: 'outbox_route_conflicts{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
@@ -261,7 +268,8 @@ tests:
           - {labels: '{alertname="OutboxLeaseLost", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxStrandedHeads", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxDuplicatesPossible", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
-          - {labels: '{alertname="OutboxOrderGap", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
+          - {labels: '{alertname="OutboxOrderGap", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
+          - {labels: '{alertname="OutboxUnlinkedMessages", severity="ticket", namespace="prod", outbox="shard-1", queue="q.fifo"}', value: 1}
           - {labels: '{alertname="OutboxOrderInversion", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxUnclassified", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxRouteConflict", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}

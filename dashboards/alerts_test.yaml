@@ -653,12 +653,12 @@ tests:
       - eval_time: 5m15s
         alertname: OutboxOrderGap
         exp_alerts:
-          - exp_labels: {severity: page}
+          - exp_labels: {severity: ticket}
             exp_annotations:
               summary: 'Messages overtaken by a later one of their aggregate, within an hour: 1.'
               description: >-
-                Caused by group batching. Consumers store late messages until an operator admits
-                them; legacy consumers drop them.
+                Caused by group batching. An inbox that waits for predecessors needs nothing. Other
+                consumers have got these messages late, and may have dropped them.
               runbook_url: docs/operations/runbook.md#outboxordergap
               console_url: http://127.0.0.1:9470/
       - eval_time: 5m15s
@@ -704,12 +704,12 @@ tests:
       - eval_time: 64m
         alertname: OutboxOrderGap
         exp_alerts:
-          - exp_labels: {severity: page}
+          - exp_labels: {severity: ticket}
             exp_annotations:
               summary: 'Messages overtaken by a later one of their aggregate, within an hour: 2.'
               description: >-
-                Caused by group batching. Consumers store late messages until an operator admits
-                them; legacy consumers drop them.
+                Caused by group batching. An inbox that waits for predecessors needs nothing. Other
+                consumers have got these messages late, and may have dropped them.
               runbook_url: docs/operations/runbook.md#outboxordergap
               console_url: http://127.0.0.1:9470/
       - eval_time: 64m
@@ -2112,3 +2112,62 @@ tests:
               description: A lost message would go unnoticed. Check the process and its log.
               runbook_url: docs/operations/runbook.md#outboxreconcilestale
               console_url: http://127.0.0.1:9470/
+
+  # ---------------------------------------------------------------------------------------------------------------------
+  - name: a wait pages within two minutes even with the slowest samples and scrapes, and clears with its end
+    interval: 30s
+    input_series:
+      # It begins at 2 s, and each scrape finds a sample that is 18 s old.
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a", outbox="billing.inbox"}', values: '1+30x8'}
+      - {series: 'outbox_oldest_wait_age_seconds{job="outbox", instance="a", outbox="billing.inbox"}', values: '0 10+30x3 0x3'}
+    alert_rule_test:
+      - {eval_time: 1m15s, alertname: OutboxPredecessorMissing}
+      - eval_time: 1m30s
+        alertname: OutboxPredecessorMissing
+        exp_alerts:
+          - exp_labels: {severity: page, outbox: billing.inbox}
+            exp_annotations:
+              summary: 'billing.inbox: An aggregate has waited for a missing message for 1m 10s.'
+              description: >-
+                Other aggregates continue. Run `outbox blocked --service billing.inbox`, which names the message
+                and the command that brings it back.
+              runbook_url: docs/operations/runbook.md#outboxpredecessormissing
+              console_url: http://127.0.0.1:9470/
+      - {eval_time: 2m30s, alertname: OutboxPredecessorMissing}
+
+  - name: short waits raise nothing, even if every sample finds one
+    interval: 15s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+15x80'}
+      - {series: 'outbox_waiting_aggregates{job="outbox", instance="a"}', values: '50x80'}
+      - {series: 'outbox_oldest_wait_age_seconds{job="outbox", instance="a"}', values: '40x80'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count_over_time(ALERTS{alertname="OutboxPredecessorMissing"}[20m])'}
+
+  - name: a restart does not clear the page for a wait
+    interval: 15s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+15x4 stale _ 0 120+15x4'}
+      - {series: 'outbox_oldest_wait_age_seconds{job="outbox", instance="a"}', values: '60+15x4 stale _ 0 180+15x4'}
+    promql_expr_test:
+      - eval_time: 1m30s
+        expr: &wait_pages count(ALERTS{alertname="OutboxPredecessorMissing", alertstate="firing"})
+        exp_samples: [{labels: '{}', value: 1}]
+      - {eval_time: 1m45s, expr: *wait_pages, exp_samples: [{labels: '{}', value: 1}]}
+
+  - name: a message without a link is a ticket for an hour
+    interval: 15s
+    input_series:
+      - {series: 'outbox_unlinked_messages_total{job="outbox", instance="a", queue="orders.fifo"}', values: '0x8 2x280'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: OutboxUnlinkedMessages}
+      - eval_time: 3m
+        alertname: OutboxUnlinkedMessages
+        exp_alerts:
+          - exp_labels: {severity: ticket, queue: orders.fifo}
+            exp_annotations:
+              summary: 'Messages sent to orders.fifo without a link to their predecessor, within an hour: 2.'
+              description: They have too many headers or bytes, so a loss before one of them can break the order.
+              runbook_url: docs/operations/runbook.md#outboxunlinkedmessages
+              console_url: http://127.0.0.1:9470/
+      - {eval_time: 65m, alertname: OutboxUnlinkedMessages}
