@@ -60,9 +60,13 @@ fn selection(live: &Live) -> String {
     format!("{}--schema={}", service.unwrap_or_default(), quoted(&live.schema))
 }
 
-/// Adds the service and the schema to the commands that a sentence suggests.
+/// Adds the service and the schema to the commands that a sentence suggests, unless they start with options.
 pub(super) fn with_schema(live: &Live, sentence: &str) -> String {
-    sentence.replace("`outbox ", &format!("`outbox {} ", selection(live)))
+    let mut pieces = sentence.split("`outbox ");
+    let before_any = pieces.next().map(str::to_owned);
+    let commands =
+        pieces.map(|rest| if rest.starts_with("--") { rest.to_owned() } else { format!("{} {rest}", selection(live)) });
+    before_any.into_iter().chain(commands).collect::<Vec<_>>().join("`outbox ")
 }
 
 /// One word for bash or zsh, without characters that a terminal would interpret when it is pasted.

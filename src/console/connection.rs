@@ -11,10 +11,11 @@ use tracing::{info, warn};
 
 use super::access::User;
 use super::cache::{Cache, Reading};
-use super::declared::Declared;
+use super::declared::{Declared, RepairPlanner};
 use super::failure::Failure;
 use crate::consumers::Consumer;
 use crate::display::sentence::{safe, sentence};
+use crate::display::waits::WaitRemedies;
 use crate::inbox::effects::Contradictions;
 use crate::inspect::behind::Behind;
 use crate::inspect::blocked::{self, Census};
@@ -22,8 +23,10 @@ use crate::inspect::chain::Installation;
 use crate::inspect::guard_waits::GuardWait;
 use crate::inspect::lookup::{Access, Waiting};
 use crate::inspect::sample::PastSample;
+use crate::inspect::waits::WaitSummary;
 use crate::message::MessageId;
 use crate::model::check::Check;
+use crate::model::locator::{Locator, UrlSource};
 use crate::operator::hold::Hold;
 use crate::reconcile::schedule::{self, Recorded};
 use crate::registry::InTrouble;
@@ -228,6 +231,27 @@ impl Live {
         self.is_inbox && is_there && schema == self.schema
     }
 
+    /// Set for an inbox that the console can repair.
+    pub(super) fn repair_planner(&self) -> Option<&RepairPlanner> {
+        self.declared.as_ref()?.repair_planner.as_ref()
+    }
+
+    /// Like every command of the console, these expect the file, or else this database in `DATABASE_URL`.
+    pub(super) fn wait_remedies(&self) -> WaitRemedies {
+        let inbox = Locator {
+            service: self.declared.as_ref().map(|declared| declared.service.clone()),
+            service_options: Vec::new(),
+            url: self
+                .declared
+                .as_ref()
+                .map_or_else(|| UrlSource::Variable("DATABASE_URL".to_owned()), |it| it.url.clone()),
+            has_file_variable: false,
+            uses_rds_iam: false,
+            schema: Some(self.schema.clone()),
+        };
+        WaitRemedies { inbox, has_declared_producer: self.declared.as_ref().is_some_and(|it| it.has_producer) }
+    }
+
     /// For a search of several connections.
     pub(super) fn installation(&self) -> Installation {
         Installation {
@@ -288,6 +312,7 @@ pub(crate) struct Status {
     pub(crate) dispatchers: usize,
     pub(crate) oldest: Vec<Waiting>,
     pub(crate) gates: Vec<Waiting>,
+    pub(crate) waits: WaitSummary,
     pub(crate) guard_waits: Vec<GuardWait>,
     pub(crate) holds: Vec<Hold>,
     pub(crate) outages: Vec<InTrouble>,
@@ -315,6 +340,7 @@ impl Status {
             dispatchers: registry::running_dispatchers(store).await?,
             oldest: inspect::oldest_waiting(store, OLDEST_LISTED).await?,
             gates: inspect::lookup::first_gates(store, OLDEST_LISTED).await?,
+            waits: inspect::waits::summary(store, OLDEST_LISTED).await?,
             guard_waits: inspect::guard_waits(store).await?,
             holds: operator::holds_from(store, None, MAX_HOLDS, 0).await?,
             outages: registry::troubles(store).await?,

@@ -1,4 +1,4 @@
-//! Bulk actions and resends. Each is a task of this process, so it outlives the tab that started it.
+//! Bulk actions, resends and repairs. Each is a task of this process, so it outlives the tab that started it.
 //!
 //! A job fixes its selection, then waits for its operator to confirm the count. So a stale page
 //! cannot act on anything that it did not show.
@@ -15,6 +15,7 @@ use super::failure::Failure;
 
 pub(super) mod bulk;
 mod job;
+pub(super) mod repair;
 pub(super) mod resend;
 
 pub(super) use job::{Job, JobState, Phase, Request};

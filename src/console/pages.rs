@@ -11,6 +11,7 @@ pub(super) mod holds;
 pub(super) mod message;
 pub(super) mod messages;
 pub(super) mod overview;
+pub(super) mod repair;
 pub(super) mod replace;
 pub(super) mod resend;
 pub(super) mod resolve;

@@ -21,8 +21,8 @@ use super::app::App;
 use super::command;
 use super::failure::Failure;
 use super::pages::{
-    actions, aggregate, audit, bulk, causes, holds, message, messages, overview, replace, resend, resolve, search,
-    sign_in,
+    actions, aggregate, audit, bulk, causes, holds, message, messages, overview, repair, replace, resend, resolve,
+    search, sign_in,
 };
 use super::ui::layout::Page;
 use super::ui::link;
@@ -61,6 +61,8 @@ pub(crate) async fn serve(listener: TcpListener, app: Arc<App>, stop: Cancellati
         .route("/unhold", post(holds::unhold))
         .route("/bulk", post(bulk::plan))
         .route("/resend", post(resend::plan))
+        .route("/repair", get(repair::show))
+        .route("/repair/plan", post(repair::plan))
         .route("/actions", get(actions::list))
         .route("/action", get(actions::show))
         .route("/action/confirm", post(actions::confirm))

@@ -8,3 +8,4 @@ pub(super) mod link;
 pub(super) mod plot;
 pub(super) mod state;
 pub(super) mod text;
+pub(super) mod waits;

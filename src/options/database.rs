@@ -369,7 +369,7 @@ impl DatabaseArgs {
 }
 
 /// Where a consumer's database is, for a command that also reads the producer's.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct ConsumerDatabaseArgs {
     /// File containing the consumer's database URL; takes precedence over `CONSUMER_DATABASE_URL`
     #[arg(long = "consumer-database-url-file", env = "CONSUMER_DATABASE_URL_FILE", hide_env_values = true)]

@@ -175,5 +175,6 @@ pub(crate) async fn actions(store: &Store) -> Vec<Form> {
         form("/unhold?outbox=default&kind=aggregate&name=order-1&since=1"),
         form(&cause("default").replace("/causes", "/bulk")).with("action", "skip").with("rate", "100"),
         form("/resend?outbox=default&id=order-1").with("purpose", "again"),
+        form("/repair/plan?outbox=default"),
     ]
 }

@@ -19,6 +19,7 @@ mod messages;
 mod outages;
 mod overview;
 mod page;
+mod predecessors;
 mod prefix;
 mod process;
 mod proxy;

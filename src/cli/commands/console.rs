@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
+use super::reconcile::planner::repair_planner;
 use crate::cli::options::by::By;
 use crate::cli::options::connect::Connect;
 use crate::cli::output::Output;
@@ -141,7 +142,13 @@ pub(super) fn declare(mut targets: Vec<ConnectionSpec>, system: &System) -> Vec<
             let event_types = Subscription::new(link.inbox.event_types());
             (link.inbox.name(), Reader { aggregate_types: link.aggregate_types.clone(), event_types })
         });
-        target.declared = Some(Arc::new(Declared { service: part.service.clone(), readers: readers.collect() }));
+        target.declared = Some(Arc::new(Declared {
+            service: part.service.clone(),
+            url: part.database.locator().url,
+            readers: readers.collect(),
+            has_producer: links.iter().any(|link| link.inbox.name() == target.name),
+            repair_planner: repair_planner(system, part),
+        }));
     }
     targets
 }

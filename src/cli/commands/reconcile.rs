@@ -23,6 +23,8 @@ use crate::runtime::host::Host;
 use crate::system::{Link, System, reconciling};
 
 mod job;
+#[cfg(feature = "console")]
+pub(super) mod planner;
 mod repair;
 mod report;
 pub(super) mod schedule;
@@ -108,16 +110,36 @@ pub(crate) async fn execute(args: ReconcileArgs, system: &System, output: Output
     }
     Host::Program.warn_of(&reconciling::unfed_queues(system));
 
+    let links = if system.has_file { selected_links(system)? } else { Vec::new() };
+    let jobs = jobs(&args, system, links, output)?;
+    let covers_inbox = args.aggregate.is_empty() && !args.repair.reported;
+    if let Some(interval) = args.every {
+        return schedule::serve(jobs, interval, args.short_every, args.listen).await;
+    }
+
+    let code = if args.repair.repair {
+        exit_code(Box::pin(repair::execute(&jobs, &args.repair, output)).await)
+    } else {
+        exit_code(compare_each(&jobs, output).await)
+    };
+    // Without a verdict, nothing could be mistaken for one.
+    if covers_inbox && code <= 1 {
+        sources::report_uncompared(&jobs, output).await?;
+    }
+    conclude([code])
+}
+
+/// A job for each of these links of the file or, without one, for the two databases of the options.
+fn jobs(args: &ReconcileArgs, system: &System, links: Vec<Link<'_>>, output: Output) -> anyhow::Result<Vec<Job>> {
     let scope = Scope {
-        source: args.source,
-        consumer: args.consumer,
-        aggregate_types: args.aggregate_type.into_iter().collect(),
-        event_types: args.event_type.into_iter().collect(),
+        source: args.source.clone(),
+        consumer: args.consumer.clone(),
+        aggregate_types: args.aggregate_type.iter().cloned().collect(),
+        event_types: args.event_type.iter().cloned().collect(),
         since: args.since,
         ..Scope::default()
     };
     let older_than = if args.repair.repair { Some(Span(Duration::ZERO)) } else { args.older_than };
-    let covers_inbox = args.aggregate.is_empty() && !args.repair.reported;
     let jobs = if system.has_file {
         // A leftover OUTBOX_SOURCE could belong to any outbox.
         let is_typed = |source: &String| std::env::var("OUTBOX_SOURCE").ok().is_none_or(|it| bare(&it) != source);
@@ -135,25 +157,12 @@ pub(crate) async fn execute(args: ReconcileArgs, system: &System, output: Output
             }
             Job::of_link(system, &link, scope, args.aggregate.clone(), output, args.every.is_some())
         };
-        selected_links(system)?.into_iter().map(job).collect::<anyhow::Result<_>>()?
+        links.into_iter().map(job).collect::<anyhow::Result<_>>()?
     } else {
-        let consumer = args.consumer_database.database(&system.database);
-        vec![Job::new(&system.database, &consumer, with_age(scope, older_than)?, args.aggregate, output)?]
+        let consumer = args.consumer_database.clone().database(&system.database);
+        vec![Job::new(&system.database, &consumer, with_age(scope, older_than)?, args.aggregate.clone(), output)?]
     };
-    if let Some(interval) = args.every {
-        return schedule::serve(jobs, interval, args.short_every, args.listen).await;
-    }
-
-    let code = if args.repair.repair {
-        exit_code(Box::pin(repair::execute(&jobs, &args.repair, output)).await)
-    } else {
-        exit_code(compare_each(&jobs, output).await)
-    };
-    // Without a verdict, nothing could be mistaken for one.
-    if covers_inbox && code <= 1 {
-        sources::report_uncompared(&jobs, output).await?;
-    }
-    conclude([code])
+    Ok(jobs)
 }
 
 async fn compare_each(jobs: &[Job], output: Output) -> anyhow::Result<()> {

@@ -89,6 +89,8 @@ pub(crate) struct JobState {
     pub(crate) overrides: Vec<String>,
     /// What to know before confirming.
     pub(crate) notes: Vec<String>,
+    /// What a repair has done, and what it has left.
+    pub(crate) results: Vec<String>,
     /// Why it is waiting or has failed.
     pub(crate) problem: Option<String>,
     pub(crate) stopped_by: Option<String>,
@@ -147,6 +149,11 @@ impl Job {
         });
         self.stop.run_until_cancelled(self.reach(CONFIRMATION_TIMEOUT, |phase| phase == Phase::Running)).await;
         !self.advance(Phase::Unconfirmed, Phase::Discarded)
+    }
+
+    /// For a job that has found nothing to change, and so is done without a confirmation.
+    pub(super) fn skip_confirmation(&self) {
+        self.advance(Phase::Selecting, Phase::Running);
     }
 
     /// Returns whether it was waiting for this.

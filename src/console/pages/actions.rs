@@ -1,4 +1,4 @@
-//! Bulk actions and resends: their confirmation, progress and result.
+//! Bulk actions, resends and repairs: their confirmation, progress and result.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +60,7 @@ pub(crate) async fn list(State(app): State<Arc<App>>) -> Page {
     });
     let body = html! {
         h1 { "Actions" }
-        p.lead { "Bulk actions and resends since this console started. They continue when you close the tab." }
+        p.lead { "Bulk actions, resends and repairs since this console started. They continue when you close the tab." }
         section.card #actions data-live {
             @if jobs.is_empty() { (empty("None yet. Start one from a cause or an aggregate.")) }
             @else { (table(&["Action", "In", "State", "Progress", "By", "Started"], rows)) }
@@ -113,6 +113,7 @@ fn page(job: &Job, user: &User, mistake: Option<&str>) -> Page {
                         }
                         (progress(&state))
                         (fate(&state))
+                        @if !state.results.is_empty() { ul.notes { @for result in &state.results { li { (sentence(result)) } } } }
                     }
                     @if matches!(state.phase, Phase::Unconfirmed | Phase::Failed) && state.done == 0 {
                         @if let Some(example) = &state.example { p.error { (quote(example)) } }
@@ -163,7 +164,7 @@ fn progress(state: &jobs::JobState) -> Markup {
             Phase::Selecting => (empty("Selecting the messages.")),
             Phase::Unconfirmed => {},
             Phase::Discarded => (empty("It was discarded, or not confirmed within 15 minutes. Nothing was changed.")),
-            Phase::Failed if state.total == 0 => {},
+            Phase::Failed | Phase::Done if state.total == 0 => {},
             _ => {
                 progress aria-label="Progress" value=(state.done) max=(state.total) {}
                 p {

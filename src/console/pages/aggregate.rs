@@ -19,12 +19,14 @@ use crate::console::extract::Params;
 use crate::console::failure::Failure;
 use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, aggregate_href, href, message_href, pager};
-use crate::console::ui::state::{after_error, owed_to, remark, state_or_owed};
+use crate::console::ui::state::{after_error, owed_to, remark, state_or_owed, waiting_for_predecessor};
 use crate::console::ui::text::{name, quote, since, time};
+use crate::console::ui::waits::wait_notice;
 use crate::inbox::Receipt;
 use crate::inspect::behind::OwedMessages;
 use crate::inspect::history::HistoryPart;
 use crate::inspect::show::Row;
+use crate::inspect::waits::{self, Wait};
 use crate::message::{MessageId, Status};
 use crate::model::target::HoldKind;
 use crate::operator::hold::Hold;
@@ -51,6 +53,7 @@ struct Records {
     resent: Vec<Resent>,
     inboxes: Vec<Arrivals>,
     chain: Chain,
+    wait: Option<Wait>,
 }
 
 pub(crate) async fn show(
@@ -76,6 +79,7 @@ pub(crate) async fn show(
         resent: crate::resend::resent(&live.store, &ids).await?,
         inboxes,
         chain,
+        wait: waits::of_aggregate(&live.store, &id).await?,
     };
 
     // If only an inbox is stuck, it comes first: a hold at the producer would not stop its retries.
@@ -101,8 +105,9 @@ pub(crate) async fn show(
         p.crumbs { (live.name) " / " @if let Some(row) = all.last() { (name(&row.aggregate_type)) } @else { "aggregate" } }
         h1.long { (name(&id)) }
         div #timeline data-live {
-            @if let Some(head) = &head { (obstacle(&live, head)) }
-            @for it in &records.inboxes { @if let Some(head) = &it.head { (obstacle(&it.inbox, head)) } }
+            @if let Some(head) = &head { (obstacle(&live, head, records.wait.as_ref())) }
+            (wait_notice(&live, records.wait.as_slice(), 1))
+            @for it in &records.inboxes { @if let Some(head) = &it.head { (obstacle(&it.inbox, head, it.wait.as_ref())) } }
             @for it in &records.inboxes { (it.loss(&live, &user, &id)) }
             (unavailable)
             section.card {
@@ -163,8 +168,12 @@ fn hold_section(live: &Live, user: &User, aggregate: &str, hold: Option<Hold>, i
     html! { @if is_first { (body) } @else { details { summary { "In " (live.name) } (body) } } }
 }
 
-/// Why the aggregate's first unfinished message is not moving, if there is a reason.
-fn obstacle(live: &Live, head: &Row) -> Markup {
+/// Why the aggregate's first unfinished message is not moving, if there is a reason. A wait has its own notice.
+fn obstacle(live: &Live, head: &Row, wait: Option<&Wait>) -> Markup {
+    if wait.is_some_and(|wait| wait.holds_back(head.id)) {
+        return html! {};
+    }
+
     let (tone, what, cause) = match (&head.held, &head.last_error) {
         (_, error) if head.status == Status::Dead => {
             (Tone::Bad, "Blocked", quote(error.as_deref().unwrap_or_default()))
@@ -195,7 +204,11 @@ fn obstacle(live: &Live, head: &Row) -> Markup {
     notice(tone, &body)
 }
 
-fn messages(live: &Live, messages: &[Row], Records { receipts, owed, resent, inboxes, chain }: &Records) -> Markup {
+fn messages(
+    live: &Live,
+    messages: &[Row],
+    Records { receipts, owed, resent, inboxes, chain, wait }: &Records,
+) -> Markup {
     let mut headings = vec!["Message", if live.is_inbox { "Received" } else { "Written" }, &live.name];
     headings.extend(inboxes.iter().map(|it| it.inbox.name.as_str()));
     let has_effects = chain.has_effects();
@@ -205,9 +218,11 @@ fn messages(live: &Live, messages: &[Row], Records { receipts, owed, resent, inb
         let receipt = receipts.get(&row.id);
         let identity = receipt.map_or_else(|| row.id.to_string(), display::inbox::identity);
         let own = html! {
-            (state_or_owed(live, row, receipt, owed))
-            (owed_to(row, owed))
-            (remark(row))
+            @if wait.as_ref().is_some_and(|wait| wait.message_id == row.id) { (waiting_for_predecessor()) } @else {
+                (state_or_owed(live, row, receipt, owed))
+                (owed_to(row, owed))
+                (remark(row))
+            }
             @if let Some(at) = receipt.and_then(|it| it.applied_at).or(row.died_at) { p.detail { (time(at)) } }
             // It is recorded after the response, so it can be later than an inbox's receipt.
             @else if let Some(at) = row.done_at { p.detail { @if row.skip_reason.is_none() { "confirmed " } (time(at)) } }

@@ -20,6 +20,7 @@ use crate::console::ui::layout::{Page, Tone, chip, empty, notice, table};
 use crate::console::ui::link::{self, href, pager};
 use crate::console::ui::state::tone;
 use crate::console::ui::text::{as_of, counted, name, number, prose, quote, since};
+use crate::console::ui::waits::wait_notice;
 use crate::display::text::shortened;
 use crate::inspect;
 use crate::inspect::blocked::{Blocked, Census, Group, HeadState, group};
@@ -28,6 +29,7 @@ use crate::message::Status;
 
 const MAX_CAUSES: usize = 100;
 const MAX_EVENT_TYPES: usize = 3;
+const MAX_WAITS: usize = 5;
 const PAGE_SIZE: usize = 50;
 const OWN_PAGE_WAIT: Duration = Duration::from_secs(14);
 const RECOUNT_AFTER: Duration = Duration::from_secs(5);
@@ -208,6 +210,9 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
     let next =
         listed.last().filter(|_| remaining.len() > PAGE_SIZE).map(|last| filter.href("/causes", Some(last.seen.id)));
 
+    let first: Vec<_> = listed.iter().take(MAX_WAITS).map(|head| head.seen.aggregate_id.as_str()).collect();
+    let waits = inspect::waits::of_aggregates(&live.store, &first).await?;
+
     let body = html! {
         p.crumbs { a href=(link::to("/causes")) { "Causes" } " / " (live.name) " / " span.id { (name(&shortened(&filter.fingerprint, 40))) } }
         @if let Some(group) = group(heads.iter().copied()).first() {
@@ -217,6 +222,7 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
                 " waiting behind · the oldest has waited " (since(group.oldest.since, now)) (as_of(reading.started))
             }
             (truncation(&census.heads))
+            (wait_notice(live, &waits, 0))
             @for state in group.states.keys() { (advice(live, *state)) }
             div.columns {
                 div {

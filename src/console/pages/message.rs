@@ -22,6 +22,7 @@ use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, cause_href, href};
 use crate::console::ui::state::{dropped, state_or_owed};
 use crate::console::ui::text::{name, number, quote, time};
+use crate::console::ui::waits::wait_notice;
 use crate::consumers::Consumer;
 use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
@@ -75,7 +76,9 @@ pub(crate) async fn show_payload(
 }
 
 async fn page(app: &App, user: &User, address: &Address, with_contents: bool) -> Result<Page, Failure> {
-    let (live, id) = (&*app.live(&address.outbox)?, address.id);
+    let live = &*app.live(&address.outbox)?;
+    // A message that has made way for a late one has a new id.
+    let id = inbox::current_id(&live.store, address.id).await?;
 
     // The row is read first: if the message changes before its contents are read, the forms are stale.
     let (row, original) = (inspect::show(&live.store, id).await?, replayed(&live.store, id).await?);
@@ -113,6 +116,7 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
         p.crumbs { (live.name) " / " (link::aggregate(&live.name, &row.aggregate_id)) " / " span.id { (id) } }
         h1.long { (name(&row.event_type)) " " (state_or_owed(live, &row, receipt.as_ref(), &owed)) }
         @if let Some(outcome) = address.done { (outcome.notice(&row, effect, blocked.is_some_and(Blocked::has_failed))) }
+        @if id != address.id { (notice(Tone::Neutral, &html! { "It had the id " (address.id) " until the order of its aggregate was restored." })) }
         (obstacles)
         @for consumer in owed.consumers(id) { (debt(consumer)) }
         (unavailable)
@@ -240,7 +244,11 @@ async fn obstacles(live: &Live, row: &Row) -> Result<Markup, Failure> {
         .filter(|head| head.status == Status::Dead && head.id > row.id);
     let is_unrouted = row.status == Status::Pending && registry::is_unrouted(&live.store, &row.aggregate_type).await?;
     let is_unserved = row.status == Status::Pending && registry::running_dispatchers(&live.store).await? == 0;
+    let wait = inspect::waits::of_aggregate(&live.store, &row.aggregate_id).await?;
+    let wait = wait.filter(|wait| wait.holds_back(row.id) && row.status != Status::Done);
+
     Ok(html! {
+        (wait_notice(live, wait.as_slice(), 1))
         @if is_unserved { (notice(Tone::Bad, &html! { "No dispatcher is running." })) }
         @if let Some(gate) = gate {
             (notice(Tone::Bad, &html! { "Its aggregate is blocked at the later message " (link::message(&live.name, gate.id)) "." }))

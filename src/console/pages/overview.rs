@@ -1,13 +1,14 @@
 //! The overview: is anything stuck?
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::extract::State;
 use futures::future::join_all;
 use maud::{Markup, html};
 
+use super::repair;
 use crate::console::app::App;
 use crate::console::command::{Command, with_schema};
 use crate::console::connection::{Connection, Live, MAX_BLOCKED, MAX_HOLDS, MAX_WAITING, SHARED_PAGE_WAIT, Status};
@@ -16,15 +17,17 @@ use crate::console::ui::link::{self, href};
 use crate::console::ui::plot::plot;
 use crate::console::ui::state::{remark, state, tone};
 use crate::console::ui::text::{as_of, counted, name, number, prose, quote, rate, since};
+use crate::console::ui::waits;
 use crate::display;
 use crate::display::text::age;
 use crate::inbox::effects::Contradictions;
 use crate::inbox::{discards, external};
 use crate::inspect::behind::Behind;
-use crate::inspect::blocked::Blocked;
+use crate::inspect::blocked::{Blocked, Census};
 use crate::inspect::guard_waits::GuardWait;
 use crate::inspect::lookup::Waiting;
 use crate::inspect::sample::PastSample;
+use crate::model::gate_kind::GateKind;
 
 /// The default threshold of `OutboxOldestPendingTooOld`.
 const TOO_OLD_SECONDS: f64 = 300.0;
@@ -35,6 +38,7 @@ const LATE_SAMPLE_SECONDS: f64 = 20.0;
 /// A sample counts no further.
 const EXACT_UP_TO: i64 = 10_000;
 const MAX_OUTAGES: usize = 10;
+const MAX_LATE: usize = 5;
 const MAX_GUARD_WAITS: usize = 10;
 const MAX_DISCARDED_TYPES: usize = 20;
 /// The threshold of `OutboxGuardWait`.
@@ -101,14 +105,16 @@ async fn card(app: &App, connection: &Connection) -> Finding {
     };
 
     let heads = census.as_ref().map(|census| census.value.as_ref().map(|census| &census.heads[..]));
-    let mut findings = Vec::from_iter(match heads {
+    let mut findings = Vec::from_iter(waits::finding(&live, &status.waits.oldest, status.waits.aggregates));
+    findings.extend(match heads {
         None => Some((Tone::Neutral, html! { "Counting blocked aggregates." })),
         Some(Err(error)) => Some((Tone::Bad, html! { "Blocked aggregates cannot be counted: " (prose(error)) })),
         Some(Ok(heads)) => blocked_finding(&live, heads),
     });
+    findings.extend(census.as_ref().and_then(|census| late_finding(&live, census.value.as_ref().ok()?)));
     findings.extend(status.behind.iter().filter_map(|behind| behind_finding(&live, behind)));
     findings.extend(owed);
-    findings.extend(reconciliation_findings(status));
+    findings.extend(reconciliation_findings(app, &live, status));
     findings.extend(contradiction_finding(&live, &status.contradictions));
     findings.extend(status.gaps.iter().map(|gap| {
         let text = with_schema(&live, &display::gaps::explanation(gap));
@@ -194,6 +200,28 @@ fn blocked_finding(live: &Live, heads: &[Blocked]) -> Option<Finding> {
     Some((states.into_keys().map(tone).max()?, finding))
 }
 
+/// Late messages behind a head, which the causes do not list. That head may be failing for lack of them.
+fn late_finding(live: &Live, census: &Census) -> Option<Finding> {
+    let of_kind = |kind| census.heads.iter().chain(&census.dead_behind).filter(move |it| it.kind == Some(kind));
+    // Those behind a wait take their places when it ends.
+    let waiting: BTreeSet<_> = of_kind(GateKind::MissingPredecessor).map(|it| &it.seen.aggregate_id).collect();
+    let is_stuck = |it: &&Blocked| it.kind == Some(GateKind::LateArrival) && !waiting.contains(&it.seen.aggregate_id);
+    let late: Vec<_> = census.dead_behind.iter().filter(is_stuck).collect();
+
+    let finding = html! {
+        div {
+            strong { (counted(late.len(), "late message")) " behind another one," }
+            " which may fail for lack of it. Open a late message to restore the order."
+            ul.notes {
+                @for it in late.iter().take(MAX_LATE) {
+                    li { (link::message(&live.name, it.seen.id)) " of " (link::aggregate(&live.name, &it.seen.aggregate_id)) ": " (name(&it.event_type)) }
+                }
+            }
+        }
+    };
+    (!late.is_empty()).then_some((Tone::Bad, finding))
+}
+
 fn behind_finding(live: &Live, behind: &Behind) -> Option<Finding> {
     let Behind { consumer, owed } = behind;
     let text = with_schema(live, &display::consumers::lag(consumer, *owed)?);
@@ -220,12 +248,16 @@ async fn owed_findings(app: &App, inbox: &Live) -> Vec<Finding> {
     findings
 }
 
-fn reconciliation_findings(status: &Status) -> impl Iterator<Item = Finding> {
-    status.reconciliations.iter().filter_map(|it| {
+fn reconciliation_findings(app: &App, live: &Live, status: &Status) -> impl Iterator<Item = Finding> {
+    let repairs = html! { @for button in repair::buttons_for_readers(app, live) { (button) } };
+    status.reconciliations.iter().filter_map(move |it| {
         let consumer = name(&it.consumer);
         if it.differences > 0 {
             let what = html! { strong { (counted(it.differences, "difference")) " from " (consumer) "." } };
-            return Some((Tone::Bad, html! { span { (what) " List them with " code { "outbox reconcile" } "." } }));
+            return Some((
+                Tone::Bad,
+                html! { span { (what) " List them with " code { "outbox reconcile" } "." } (repairs) },
+            ));
         }
         let overdue =
             html! { span { strong { "The reconciliation with " (consumer) " is overdue." } " Check its job." } };

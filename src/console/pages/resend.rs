@@ -8,7 +8,7 @@ use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::actions;
+use super::{actions, repair};
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
@@ -60,6 +60,7 @@ impl Form {
 pub(super) fn form(app: &App, live: &Live, aggregate: Option<&str>, prefill: &Form) -> Markup {
     // Queues come from the command line only, so that no user can send payloads elsewhere.
     let inboxes: Vec<_> = app.connections.iter().filter(|it| !live.is_inbox && it.feed.is_some()).collect();
+    let repairs = repair::buttons_for_readers(app, live);
 
     html! {
         form.stack method="post" action=(href("/resend", &[("outbox", &live.name), ("id", aggregate.unwrap_or_default())])) {
@@ -79,7 +80,10 @@ pub(super) fn form(app: &App, live: &Live, aggregate: Option<&str>, prefill: &Fo
                         " gets new copies, and applies them a second time."
                     }
                 }
-                @if inboxes.is_empty() && !live.is_inbox {
+                @if !repairs.is_empty() {
+                    p.detail { "To store all that an inbox has lost:" }
+                    div.buttons { @for button in &repairs { (button) } }
+                } @else if inboxes.is_empty() && !live.is_inbox {
                     p.detail { "To deliver what is missing, give the inbox a " code { "destination" } " in " code { "--connect" } ", or run " code { "outbox resend missing" } "." }
                 }
             }

@@ -11,14 +11,16 @@ use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::connection::Live;
 use crate::console::ui::layout::{Tone, chip, notice};
-use crate::console::ui::link::{self, aggregate_href, message_href};
-use crate::console::ui::state::{dropped, purged, remark, state};
+use crate::console::ui::link::{self, aggregate_href, message_href, repair_href};
+use crate::console::ui::state::{dropped, purged, remark, state, waiting_for_predecessor};
 use crate::console::ui::text::{counted, prose, time};
+use crate::console::ui::waits::wait_notice;
 use crate::inbox::effects::Effect;
 use crate::inbox::{self, Receipt, Replay};
 use crate::inspect;
 use crate::inspect::behind::OwedMessages;
 use crate::inspect::show::Row;
+use crate::inspect::waits::{self, Wait};
 use crate::message::{MessageId, Status};
 use crate::resend;
 use crate::store::StoreError;
@@ -40,6 +42,7 @@ pub(super) struct Arrivals {
     lost: BTreeSet<MessageId>,
     /// The first unfinished message of the aggregate, from any source.
     pub(super) head: Option<Row>,
+    pub(super) wait: Option<Wait>,
 }
 
 /// The inboxes' records of `rows`, their causes and effects, and a notice for each connection that
@@ -102,12 +105,14 @@ impl Arrivals {
         ids.extend(copy_ids);
         let rows = inspect::rows(store, &ids).await?.into_iter().map(|row| (row.id, row)).collect();
         let head = head(&inbox, aggregate).await?;
+        let wait = waits::of_aggregate(store, aggregate).await?;
         let routes = outbox.declared.as_ref().filter(|_| inbox.declared.is_some());
         let meant = sent.iter().filter(|row| routes.is_none_or(|routes| routes.sends(row, &inbox.name)));
         let meant = meant.map(|row| row.id).collect();
         let is_owed = |id: &MessageId| owed.consumers(*id).any(|consumer| inbox.is_consumer(outbox, consumer));
         let owed = sent.iter().map(|row| row.id).filter(is_owed).collect();
-        let mut arrivals = Self { inbox, receipts, rows, copies, replays, meant, owed, lost: BTreeSet::new(), head };
+        let lost = BTreeSet::new();
+        let mut arrivals = Self { inbox, receipts, rows, copies, replays, meant, owed, lost, head, wait };
 
         let lacked = |(id, successor): &(MessageId, MessageId)| {
             sent.iter().find(|row| row.id == *id && arrivals.lacks(row)).map(|row| (row, *successor))
@@ -138,15 +143,23 @@ impl Arrivals {
         self.lacks(sent) && !self.lost.contains(&sent.id)
     }
 
-    /// Names the messages that this inbox has lost, and leads to the repair.
+    /// Names the messages that this inbox waits for or has lost, and leads to the repair.
     pub(super) fn loss(&self, outbox: &Live, user: &User, aggregate: &str) -> Markup {
+        if self.wait.is_some() {
+            return wait_notice(&self.inbox, self.wait.as_slice(), 1);
+        }
+
+        let repair = match self.inbox.repair_planner() {
+            Some(_) => repair_href(&self.inbox.name),
+            None => aggregate_href(&outbox.name, aggregate) + "#resend",
+        };
         let body = html! {
             span {
                 strong { (counted(self.lost.len(), "message")) " lost on the way to " (self.inbox.name) "." }
                 " A later one has arrived, so nothing is still in flight. Resend what is missing, unless the "
-                "consumer's subscription filters it out. It then arrives late, and waits for your decision."
+                "consumer's subscription filters it out. It then takes its place, unless a later one was tried."
             }
-            @if outbox.allows_all(user) { a.button href={ (aggregate_href(&outbox.name, aggregate)) "#resend" } { "Repair" } }
+            @if outbox.allows_all(user) { a.button href=(repair) { "Repair" } }
         };
         html! { @if self.has_loss() { (notice(Tone::Bad, &body)) } }
     }
@@ -166,6 +179,9 @@ impl Arrivals {
         html! {
             @for receipt in &receipts {
                 @match (self.rows.get(&receipt.message_id), self.replays.get(&receipt.message_id)) {
+                    (Some(row), _) if self.wait.as_ref().is_some_and(|wait| wait.message_id == row.id) => {
+                        a.plain href=(message_href(&self.inbox.name, row.id)) { (waiting_for_predecessor()) }
+                    }
                     (Some(row), _) => {
                         a.plain href=(message_href(&self.inbox.name, row.id)) { (state(&self.inbox, row, Some(receipt))) }
                         (remark(row))

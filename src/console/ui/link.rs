@@ -41,6 +41,10 @@ pub(crate) fn cause_href(outbox: &str, fingerprint: &str) -> String {
     href("/causes", &[("outbox", outbox), ("fingerprint", fingerprint)])
 }
 
+pub(crate) fn repair_href(inbox: &str) -> String {
+    href("/repair", &[("outbox", inbox)])
+}
+
 pub(crate) fn message(outbox: &str, id: MessageId) -> Markup {
     html! { a.id href=(message_href(outbox, id)) { (id) } }
 }

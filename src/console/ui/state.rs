@@ -56,6 +56,11 @@ pub(crate) fn state_or_owed(live: &Live, row: &Row, receipt: Option<&Receipt>, o
     if owed.inboxes(row.id).is_empty() { state(live, row, receipt) } else { chip(Tone::Warning, "Owed") }
 }
 
+/// The state of a wait's gate, which is dead only to hold its aggregate back.
+pub(crate) fn waiting_for_predecessor() -> Markup {
+    chip(Tone::Warning, "Waits for a predecessor")
+}
+
 /// Names the inboxes that are owed this message.
 pub(crate) fn owed_to(row: &Row, owed: &OwedMessages) -> Markup {
     html! { @for inbox in owed.inboxes(row.id) { p.detail { "still owed to " (name(inbox)) } } }

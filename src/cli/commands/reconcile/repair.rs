@@ -149,7 +149,7 @@ async fn repair_inbox(
 }
 
 /// Finds both sides as a reconciliation does. Also returns the inbox's schema.
-async fn request(jobs: &[Job], args: &RepairArgs) -> anyhow::Result<(Request, String)> {
+pub(super) async fn request(jobs: &[Job], args: &RepairArgs) -> anyhow::Result<(Request, String)> {
     let mut producers = Vec::new();
     let mut inbox_schema = String::new();
     for job in jobs {

@@ -1,0 +1,113 @@
+//! The form that repairs an inbox from the outboxes that `outbox.toml` connects with it.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::actions;
+use crate::console::access::User;
+use crate::console::app::App;
+use crate::console::command::Command;
+use crate::console::connection::Live;
+use crate::console::declared::RepairPlanner;
+use crate::console::extract::{self, Fields, Params};
+use crate::console::failure::Failure;
+use crate::console::jobs::{Request, repair};
+use crate::console::ui::form::{buttons, needs_operator, read_only, reason};
+use crate::console::ui::layout::Page;
+use crate::console::ui::link::{self, href, repair_href};
+use crate::input::values::Rate;
+
+/// The default of the command, which can also choose another.
+const RATE: &str = "500/s";
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Address {
+    outbox: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Form {
+    reason: String,
+    copy: bool,
+}
+
+/// A button for each inbox of this outbox that the console can repair.
+pub(super) fn buttons_for_readers(app: &App, outbox: &Live) -> Vec<Markup> {
+    let readers = outbox.declared.iter().flat_map(|declared| declared.readers.keys());
+    let repairable = readers.filter(|name| app.live(name).is_ok_and(|inbox| inbox.repair_planner().is_some()));
+    repairable.map(|name| html! { a.button href=(repair_href(name)) { "Repair " (name) } }).collect()
+}
+
+fn planner(live: &Live) -> Result<RepairPlanner, Failure> {
+    live.repair_planner().cloned().ok_or_else(|| {
+        Failure::not_found(format!(
+            "The console knows no producer of {}. Start it with an outbox.toml that connects the two, and with the \
+             URLs of both databases.",
+            live.name
+        ))
+    })
+}
+
+pub(crate) async fn show(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(Address { outbox }): Params<Address>,
+) -> Result<Page, Failure> {
+    let live = app.live(&outbox)?;
+    planner(&live)?;
+
+    let body = html! {
+        p.crumbs { (live.name) " / repair" }
+        h1 { "Repair " (live.name) }
+        p.lead {
+            "This compares the inbox with its producers, and stores the messages that it lacks. "
+            "An aggregate that waits for one of them then continues in order."
+        }
+        section.card {
+            @if live.allows_all(&user) {
+                p.muted { "Nothing is changed until you have confirmed the plan." }
+                form.stack method="post" action=(href("/repair/plan", &[("outbox", &live.name)])) { (reason("")) (buttons("Review", "primary")) }
+            } @else if live.allows(&user) { (needs_operator()) } @else { (read_only(&user)) }
+        }
+    };
+    Ok(Page::new("", &format!("Repair {}", live.name), body))
+}
+
+pub(crate) async fn plan(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(Address { outbox }): Params<Address>,
+    Fields(form): Fields<Form>,
+) -> Result<Response, Failure> {
+    let live = app.writable(&outbox)?;
+    if !live.allows_all(&user) {
+        return Err(Failure::new(StatusCode::FORBIDDEN, "A repair needs the operator role, so nothing was changed."));
+    }
+    let planner = planner(&live)?;
+
+    let command = Command::new(&live, "reconcile").flag("repair", true).reason(&form.reason);
+    if form.copy {
+        return Ok(command.into_response());
+    }
+
+    let request = Request {
+        live,
+        verb: "Repair",
+        subject: "lost messages".to_owned(),
+        href: link::to("/"),
+        by: user.name,
+        reason: extract::reason(&form.reason)?.to_owned(),
+        rate: Rate::parse(RATE).map_err(Failure::invalid)?,
+        command,
+    };
+    let job = app.jobs.start(request, |job| repair::run(job, planner))?;
+    Ok(actions::open(&job).await.into_response())
+}

@@ -1,0 +1,159 @@
+//! Aggregates that wait for a predecessor, late messages, and the repair.
+
+use ordered_outbox::Store;
+use serde_json::json;
+use test_support::program::{TempFile, die};
+use test_support::{Database, seed};
+
+use crate::fixture::{Fixture, audited, dead, everything, inbox, receive, sql, texts};
+use crate::page::Form;
+
+const REPAIR: &str = "/repair?outbox=shop.billing";
+const MISSING: &str = "for shop/1 (Placed)";
+
+/// The console never contacts this queue.
+const FILE: &str = "
+    [service.shop]
+    database-url-env = 'DATABASE_URL'
+    outbox.route.order = 'https://sqs.us-east-1.amazonaws.com/1/orders.fifo'
+    inbox.billing.queue-url = 'https://sqs.us-east-1.amazonaws.com/1/orders.fifo'";
+
+/// The outbox has sent `Placed` and `Paid` of `order-1`, and only the second has reached the inbox.
+async fn lose_first_message(database: &Database) -> Store {
+    let (outbox, inbox) = (database.store().await, inbox(database).await);
+    seed(&outbox, &[("order-1", "Placed"), ("order-1", "Paid")]).await;
+    sql(&inbox, "SELECT outbox_start_reading('orders.fifo')").await;
+    sql(&outbox, "UPDATE outbox SET status = 'done', first_tried_at = now(), done_at = now(), queue = 'orders.fifo'")
+        .await;
+
+    let micros = "SELECT (extract(epoch FROM first_tried_at) * 1e6)::bigint::text FROM outbox WHERE id = 1";
+    let link = format!("shop-2 queue - 1 {} order Placed", texts(&outbox, micros).await[0]);
+    let records = json!([{
+        "messageId": "m-2",
+        "body": "{}",
+        "eventSourceARN": "arn:aws:sqs:us-east-1:1:orders.fifo",
+        "attributes": {"MessageGroupId": "order-1", "MessageDeduplicationId": "shop-2"},
+        "messageAttributes": {
+            "outbox-id": {"stringValue": "2"},
+            "event-type": {"stringValue": "Paid"},
+            "aggregate-type": {"stringValue": "order"},
+            "outbox-link": {"stringValue": link},
+        },
+    }]);
+    sqlx::query("SELECT outbox_receive($1)").bind(records.to_string()).execute(inbox.pool()).await.unwrap();
+    inbox
+}
+
+async fn waiting() -> (Fixture, Store, TempFile) {
+    let database = Database::new().await;
+    let inbox = lose_first_message(&database).await;
+    let file = TempFile::new(FILE);
+    (Fixture::on(database, &["--config", file.path()]).await, inbox, file)
+}
+
+async fn repair_form(it: &Fixture) -> Form {
+    it.client.until(REPAIR, "Review").await.form("/repair/plan").because("the queue was purged")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_page_of_a_wait_names_the_missing_message_and_leads_to_the_repair() {
+    let (it, _inbox, _file) = waiting().await;
+    let causes = it.client.until("/causes?outbox=shop.billing", "1 cause").await.body;
+    let cause =
+        causes.split("class=\"cause\" href=\"").nth(1).unwrap().split('"').next().unwrap().replace("&amp;", "&");
+
+    for address in [
+        "/",
+        &cause,
+        "/aggregate?outbox=shop.billing&id=order-1",
+        "/aggregate?outbox=shop.public&id=order-1",
+        "/message?outbox=shop.billing&id=101",
+        "/message?outbox=shop.public&id=2",
+    ] {
+        let page = it.client.until(address, MISSING).await;
+        page.has("outbox --service=shop --schema=billing reconcile --repair --reason TEXT");
+        page.has("outbox --service=shop --schema=billing stop-waiting --reason TEXT order-1");
+        assert_eq!(page.link("Repair").as_deref(), Some(REPAIR), "{address}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_file_a_wait_has_the_command_and_no_repair() {
+    let database = Database::new().await;
+    let _inbox = lose_first_message(&database).await;
+    let it = Fixture::on(database, &crate::fixture::BOTH).await;
+
+    let page = it.client.until("/", MISSING).await;
+    page.has("outbox reconcile --consumer-schema=billing --repair --reason TEXT");
+    assert_eq!(page.link("Repair"), None);
+    it.client.get("/repair?outbox=billing").await.is(404).has("knows no producer");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_repair_stores_the_lost_message_before_its_successor() {
+    let (it, inbox, _file) = waiting().await;
+    let (address, confirmation) = it.client.plan(&repair_form(&it).await).await;
+    it.client.get(&address).await.has("order-1 lacks shop/1.");
+
+    it.client.post(&confirmation.with("count", "1")).await.is(303);
+    it.client.until(&address, "See what is still blocked").await.has("Done").has("1 message stored");
+    let stored = texts(&inbox, "SELECT event_type || ' ' || status FROM outbox ORDER BY id").await;
+    assert_eq!(stored, ["Placed pending", "Paid pending"]);
+    let reasons = texts(&it.store, "SELECT DISTINCT reason FROM outbox_audit WHERE action = 'resend'").await;
+    assert_eq!(reasons, ["the queue was purged"], "{:?}", audited(&it.store).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_that_is_discarded_changes_nothing() {
+    let (it, inbox, _file) = waiting().await;
+    let before = (everything(&it.store).await, everything(&inbox).await);
+
+    let (address, confirmation) = it.client.plan(&repair_form(&it).await).await;
+    it.client.post(&Form::to(&confirmation.action.replace("confirm", "stop"))).await.is(303);
+    it.client.until(&address, "Nothing was changed").await;
+    assert_eq!((everything(&it.store).await, everything(&inbox).await), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_needs_a_reason() {
+    let (it, _inbox, _file) = waiting().await;
+    it.client.post(&repair_form(&it).await.because(" ")).await.is(400).has("needs a reason");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_with_nothing_to_store_is_done_without_a_confirmation() {
+    let (it, inbox, _file) = waiting().await;
+    receive(&inbox, "shop", "order-1", 1, "{}").await;
+
+    let address = it.client.post(&repair_form(&it).await).await.location().to_owned();
+    it.client.until(&address, "See what is still blocked").await.has("Done").has("0 messages stored");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_fails_if_the_producer_has_purged_the_message() {
+    let (it, _inbox, _file) = waiting().await;
+    sql(&it.store, "DELETE FROM outbox WHERE id = 1").await;
+
+    let address = it.client.post(&repair_form(&it).await).await.location().to_owned();
+    it.client.until(&address, "See what is still blocked").await.has("Failed").has("stop-waiting");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_link_of_a_moved_message_still_leads_to_it() {
+    let (it, inbox, _file) = waiting().await;
+    receive(&inbox, "shop", "order-1", 1, "{}").await;
+
+    it.client.until("/message?outbox=shop.billing&id=101", "It had the id 101").await.is(200).has("shop/2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_overview_names_a_late_message_behind_a_failed_head() {
+    let (it, inbox) = Fixture::with_inbox().await;
+    receive(&inbox, "shop", "order-1", 2, "{}").await;
+    die(&inbox, "no such order").await;
+    receive(&inbox, "shop", "order-1", 1, "{}").await;
+    assert_eq!(dead(&inbox).await, [101, 103]);
+
+    let page = it.client.until("/", "1 late message behind another one").await;
+    assert_eq!(page.link("103").as_deref(), Some("/message?outbox=billing&id=103"));
+}
