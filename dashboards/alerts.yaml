@@ -160,8 +160,8 @@ groups:
             for {{ $value | humanizeDuration }}.
           description: >-
             Other aggregates continue. Run `outbox blocked
-            {{- if match "^[^.]+[.][^.]+$" $labels.outbox }} --service {{ $labels.outbox }}{{ end }}`, which
-            names the message and the command that brings it back.
+            {{ if match "^[^.]+[.][^.]+$" $labels.outbox }}--service {{ $labels.outbox }} {{ end -}}
+            --by-cause`, which names the message and the command that brings it back.
           runbook_url: docs/operations/runbook.md#outboxpredecessormissing
           console_url: *overview
 

@@ -2129,8 +2129,8 @@ tests:
             exp_annotations:
               summary: 'billing.inbox: An aggregate has waited for a missing message for 1m 10s.'
               description: >-
-                Other aggregates continue. Run `outbox blocked --service billing.inbox`, which names the message
-                and the command that brings it back.
+                Other aggregates continue. Run `outbox blocked --service billing.inbox --by-cause`, which names
+                the message and the command that brings it back.
               runbook_url: docs/operations/runbook.md#outboxpredecessormissing
               console_url: http://127.0.0.1:9470/
       - {eval_time: 2m30s, alertname: OutboxPredecessorMissing}

@@ -90,12 +90,12 @@ impl WaitRemedies {
     }
 
     fn repair_command(&self) -> String {
-        const OPTIONS: &str = " --repair --reason TEXT";
         if self.has_declared_producer {
-            return self.inbox.command(&format!("reconcile{OPTIONS}"));
+            return self.inbox.command("reconcile --repair --reason TEXT");
         }
         let url = UrlSource::Variable(PRODUCER_VARIABLE.to_owned());
-        Locator { service: None, url, schema: None, ..self.inbox.clone() }.reconcile(&self.inbox, OPTIONS)
+        Locator { service: None, url, schema: None, ..self.inbox.clone() }
+            .reconcile(&self.inbox, " --repair --reason TEXT")
     }
 
     fn stop_command(&self, aggregate: &str) -> String {
