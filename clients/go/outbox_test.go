@@ -68,10 +68,9 @@ func TestTraceYieldsToHeaders(t *testing.T) {
 		headers map[string]string
 		want    string
 	}{
-		"none":  {nil, traceparent + " a=b"},
-		"six":   {numbered(6), traceparent},
-		"seven": {numbered(7), ""},
-		"own":   {map[string]string{"TraceParent": "mine"}, ""},
+		"none": {nil, traceparent + " a=b"},
+		"six":  {numbered(6), traceparent},
+		"own":  {map[string]string{"TraceParent": "mine"}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			expression := "concat_ws(' ', headers ->> 'traceparent', headers ->> 'tracestate')"

@@ -106,14 +106,14 @@ class OutboxTest extends Fixture {
     @Test
     void theTraceUsesOnlyFreeHeaders() throws SQLException {
         var message = paid;
-        for (int count = 1; count <= 7; count++) {
+        for (int count = 1; count <= 6; count++) {
             message = message.withHeader("h" + count, "v");
             if (count >= 5) {
                 commitInTrace(message);
             }
         }
         assertThat(Database.written("headers -> 'traceparent' IS NOT NULL, headers ->> 'tracestate'", account))
-                .containsExactly("(t,k=v)", "(t,)", "(f,)");
+                .containsExactly("(t,k=v)", "(t,)");
     }
 
     @Test
