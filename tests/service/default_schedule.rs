@@ -26,7 +26,7 @@ impl Services {
     async fn new() -> Self {
         // Each wait spans several comparisons, which open new connections and do not count as progress.
         test_support::run_alone();
-        let (shop, bank, queue) = tokio::join!(App::new(), App::new(), Queue::fifo());
+        let (shop, bank, queue) = tokio::join!(Box::pin(App::new()), Box::pin(App::new()), Box::pin(Queue::fifo()));
         Self { bank_url: TempFile::new(bank.database.url()), shop, bank, queue }
     }
 
