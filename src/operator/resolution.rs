@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use serde::de::IgnoredAny;
 use sqlx::PgConnection;
 
 use crate::inspect::blocked::{self, Blocked};
@@ -50,7 +49,7 @@ impl NewContents<'_> {
     /// Whether these could take the room for the link, beside what the message keeps: `outbox-binary`,
     /// `outbox-cause` and its other part. Only the database can tell then.
     pub(super) fn may_displace_link(&self) -> bool {
-        let headers = self.headers.and_then(|json| serde_json::from_str::<BTreeMap<String, IgnoredAny>>(json).ok());
+        let headers = self.headers.and_then(|json| serde_json::from_str::<BTreeMap<String, String>>(json).ok());
         let bytes = self.payload.map_or(0, str::len) + self.headers.map_or(0, str::len);
         headers.is_some_and(|headers| headers.len() + 2 >= MAX_HEADERS) || bytes > MAX_BYTES / 2
     }

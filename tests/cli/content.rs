@@ -127,7 +127,7 @@ async fn replace_headers(before: usize, after: usize, is_ordered: bool) -> i32 {
     let id: String = query.fetch_one(store.pool()).await.unwrap();
     test_support::kill(&store, |_| "rejected".to_owned()).await;
 
-    let file = test_support::program::TempFile::new(&headers(after));
+    let file = test_support::program::TempFile::new(headers(after));
     Outbox::on(&database).run(&["replace", &id, "--headers-file", file.path(), "--reason=x"]).code
 }
 
