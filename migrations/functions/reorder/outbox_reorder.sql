@@ -34,7 +34,8 @@ BEGIN
            coalesce(array_agg(p.id ORDER BY p.place) FILTER (WHERE p.must_move AND p.was_tried), '{}')
     INTO late, admitted, moved, tried FROM outbox_reorder_plan(aggregate) AS p;
     new_ids := '{}';
-    IF admitted = '{}' AND moved = '{}' THEN
+    -- A late gate of a second kind may be neither admitted nor moved, but its retry needs to know of an obstacle.
+    IF late = '{}' THEN
         RETURN;
     END IF;
 
