@@ -32,7 +32,7 @@ async fn redriven_messages_of_two_outboxes_differ() {
 #[tokio::test]
 async fn a_late_message_keeps_its_id() {
     let inbox = Inbox::new().await;
-    inbox.receive(&[ours("a", 2), ours("a", 1)]).await;
+    inbox.receive_after_tries(&[ours("a", 2), ours("a", 1)]).await;
     assert_eq!(inbox.each(ID).await, ["2", "1"]);
 }
 

@@ -76,6 +76,25 @@ impl Inbox {
         receive(self.store.pool(), &json!(records).to_string()).await.unwrap()
     }
 
+    /// Receives each message after a handler has been called with the first unfinished one of its aggregate and source.
+    /// A late one then cannot take its place by itself.
+    pub(crate) async fn receive_after_tries(&self, records: &[Value]) -> Counts {
+        let mut total = (0, 0, 0);
+        for record in records {
+            self.try_heads().await;
+            let counts = self.receive(std::slice::from_ref(record)).await;
+            total = (total.0 + counts.0, total.1 + counts.1, total.2 + counts.2);
+        }
+        total
+    }
+
+    /// Marks the first pending message of each aggregate and source as tried.
+    pub(crate) async fn try_heads(&self) {
+        let heads =
+            "SELECT min(id) FROM outbox WHERE status = 'pending' GROUP BY aggregate_id, headers -> 'outbox:source'";
+        self.sql(&format!("UPDATE outbox SET first_tried_at = now() WHERE id IN ({heads})")).await;
+    }
+
     pub(crate) async fn apply(&self, key: &str) -> Result<bool, String> {
         apply(self.store.pool(), key).await
     }

@@ -42,9 +42,9 @@ async fn a_reused_id_is_a_gate_once() {
 }
 
 #[tokio::test]
-async fn a_late_message_is_a_gate() {
+async fn a_late_message_behind_a_tried_one_is_a_gate() {
     let inbox = Inbox::new().await;
-    inbox.receive(&[ours("a", 5), ours("b", 1), ours("a", 2), redriven(ours("a", 3))]).await;
+    inbox.receive_after_tries(&[ours("a", 5), ours("b", 1), ours("a", 2), redriven(ours("a", 3))]).await;
     assert_eq!(inbox.error_codes().await, ["", "", "LateArrival", "LateArrival"]);
 }
 
@@ -125,7 +125,8 @@ async fn a_batch_is_judged_like_single_messages() {
         for batch in records.chunks(size) {
             inbox.receive(batch).await;
         }
-        assert_eq!(inbox.bodies().await, ["1", "3", "4", "2", "5", "5", "6"]);
-        assert_eq!(inbox.error_codes().await, ["", "", "", "LateArrival", "", "ConflictingId", ""]);
+        let mut stored = inbox.each("aggregate_id, payload #>> '{}', error_code").await;
+        stored.sort_by_key(|message| message.chars().next());
+        assert_eq!(stored, ["a1", "a2", "a3", "b4", "b5", "b6", "c5ConflictingId"]);
     }
 }
