@@ -135,7 +135,7 @@ pub(crate) async fn find_received(
     Ok(receipts(store, &ids).await?.into_values().collect())
 }
 
-/// The id of the message that has or had this one. They differ once `outbox reorder` has moved it.
+/// The id of the message that has or had this one. They differ once a late message has moved it.
 pub(crate) async fn current_id(store: &Store, id: MessageId) -> Result<MessageId, StoreError> {
     let query = sqlx::query_file_scalar!("src/inbox/sql/current_id.sql", id);
     let moved_to = query.fetch_optional(store.executor()).await.map_err(failed("search for a moved message"))?;

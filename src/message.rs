@@ -22,7 +22,7 @@ pub(crate) const TEXT_BODY: &str = "text";
 /// The reserved header that tells a handler's publisher how often an operator has retried or
 /// replaced the message. It is never stored.
 pub(crate) const REVISION_HEADER: &str = "outbox:revision";
-/// The reserved header with the id in a message's idempotency key, if `outbox reorder` has given the
+/// The reserved header with the id in a message's idempotency key, if a late message has given the
 /// message another one since. It is never stored.
 const FORMER_ID_HEADER: &str = "outbox:former-id";
 /// The reserved header in which a publisher gets a message's link to its predecessor. It is never stored.
@@ -208,7 +208,7 @@ impl Message {
     }
 
     /// The key by which a handler recognizes a repeated request: `SOURCE-ID`, followed by `-rN` once
-    /// an operator has retried or replaced the message N times. A message that `outbox reorder` has moved
+    /// an operator has retried or replaced the message N times. A message that a late one has moved
     /// keeps the key that it had, until its next retry or replacement.
     #[must_use]
     pub fn idempotency_key(&self, source: &str) -> String {

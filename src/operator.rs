@@ -3,7 +3,7 @@
 //! This is the code behind `outbox retry`, `replace`, `skip`, `erase`, `hold` and `unhold`. A front
 //! end only collects input, asks for confirmation and shows the result.
 //!
-//! * One message: [`Action::apply`], then optionally [`wait_until_sent`].
+//! * One message: [`Action::preview`] and [`Action::apply`], then optionally [`wait_until_sent`].
 //! * Many: [`Plan::new`] for gates or [`Plan::by_cause`], then [`Plan::execute`].
 //! * Personal data: [`view`] and [`Erasure`].
 //! * Holds: [`HoldTarget`].
@@ -17,16 +17,18 @@ mod bulk;
 mod erase;
 mod error;
 pub(crate) mod hold;
+mod late;
 // For `outbox move`.
 #[doc(hidden)]
 pub mod moves;
 mod obstacle;
 pub(crate) mod overrides;
 pub(crate) mod recover;
-#[cfg(feature = "cli")]
-pub(crate) mod reorder;
+mod reorder;
 pub(crate) mod repair;
 pub(crate) mod resolution;
+#[cfg(feature = "cli")]
+pub(crate) mod stop_waiting;
 #[cfg(feature = "cli")]
 pub(crate) mod unskip;
 mod view;
@@ -36,12 +38,13 @@ pub(crate) use hold::{has_messages, holds, holds_from, stored_aggregates};
 pub(crate) use recover::recover;
 pub(crate) use resolution::{can_skip, replaced_contents};
 
-pub use action::{Action, Applied};
+pub use action::{Action, Applied, Preview};
 pub use bulk::{Plan, Progress, Stopped};
 pub use erase::{EraseTarget, Erased, Erasure};
 pub use error::OperatorError;
 pub use hold::target::HoldTarget;
 pub use obstacle::{Obstacle, Risk};
+pub use reorder::{Moved, OrderObstacle, OrderRefused, Reordered};
 pub use view::{Viewed, view};
 pub use wait::{Delay, NotSent, Waited, wait_until_sent};
 

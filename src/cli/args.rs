@@ -10,7 +10,7 @@ use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Pars
 
 use super::commands::{
     acknowledge, adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, moves, purge,
-    reconcile, recover, reorder, repartition, replace, resend, restore, retry, show, skip, source, unhold, unskip,
+    reconcile, recover, repartition, replace, resend, restore, retry, show, skip, source, stop_waiting, unhold, unskip,
     verify,
 };
 use super::help;
@@ -33,7 +33,7 @@ pub(crate) const TASKS: [(&str, &[&str]); 7] = [
     ("Set up", &["dev", "migrate", "adopt", "check"]),
     ("Deliver", &["run", "receive", "enqueue"]),
     ("Inspect", &["status", "console", "blocked", "show", "history", "holds", "audit", "verify"]),
-    ("Unblock and pause", &["retry", "replace", "skip", "unskip", "reorder", "hold", "unhold"]),
+    ("Unblock and pause", &["retry", "replace", "skip", "unskip", "stop-waiting", "hold", "unhold"]),
     ("Repair", &["restore", "reconcile", "resend", "acknowledge", "consumer"]),
     ("Maintain", &["purge", "erase", "recover", "source"]),
     ("Scale", &["move", "repartition"]),
@@ -133,8 +133,8 @@ pub(crate) enum Command {
     Skip(skip::SkipArgs),
     /// In an inbox: have a provider's skipped events applied after all; audited
     Unskip(unskip::UnskipArgs),
-    /// In an inbox: have late messages applied before the later ones that still wait; audited
-    Reorder(reorder::ReorderArgs),
+    /// In an inbox: go on without a missing message that is gone for good; audited
+    StopWaiting(stop_waiting::StopWaitingArgs),
     /// Pause dispatch for an aggregate, an aggregate type or a destination
     Hold(hold::HoldArgs),
     /// Release a hold

@@ -3,8 +3,8 @@
 use super::args::Command;
 use super::commands::{
     acknowledge, adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves,
-    purge, reconcile, recover, reorder, repartition, replace, resend, restore, retry, run, service, show, skip, source,
-    status, unhold, unskip, verify,
+    purge, reconcile, recover, repartition, replace, resend, restore, retry, run, service, show, skip, source, status,
+    stop_waiting, unhold, unskip, verify,
 };
 use super::output::Output;
 use crate::options::database::DatabaseArgs;
@@ -47,7 +47,7 @@ pub(super) async fn execute(command: Command, system: &System, output: Output) -
         Command::Replace(args) => on.one(args, replace::execute).await,
         Command::Skip(args) => on.one(args, skip::execute).await,
         Command::Unskip(args) => on.one(args, unskip::execute).await,
-        Command::Reorder(args) => on.one(args, reorder::execute).await,
+        Command::StopWaiting(args) => on.one(args, stop_waiting::execute).await,
         Command::Acknowledge(args) => on.one(args, acknowledge::execute).await,
         Command::Move(args) => on.one(args, moves::execute).await,
         Command::Repartition(args) => on.one(args, repartition::execute).await,

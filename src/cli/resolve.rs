@@ -12,7 +12,7 @@ use super::options::filter::FilterArgs;
 use super::options::target::{Bulk, Target};
 use super::output::Output;
 use super::progress;
-use crate::display::gates::override_warning;
+use crate::display::gates::{LISTED, override_warning, reordered_lines, reordering_warning};
 use crate::display::text::{self, messages, one_line};
 use crate::input::values::Rate;
 use crate::inspect::blocked;
@@ -20,7 +20,10 @@ use crate::message::MessageId;
 use crate::model::gate_kind::GateKind;
 use crate::operator::overrides::{Override, overrides};
 use crate::operator::resolution::Answer;
-use crate::operator::{Action, Applied, Obstacle, OperatorError, Plan, Progress, Risk, Stopped, wait_until_sent};
+use crate::operator::{
+    Action, Applied, Obstacle, OperatorError, OrderObstacle, OrderRefused, Plan, Preview, Progress, Reordered, Risk,
+    Stopped, wait_until_sent,
+};
 use crate::options::database::DatabaseArgs;
 use crate::options::usage::BadUsage;
 use crate::store::Store;
@@ -29,6 +32,7 @@ mod confirm;
 mod versions;
 mod words;
 
+pub(crate) use crate::display::gates::listed;
 pub(crate) use confirm::confirm;
 
 /// Applies the action to the target. `wait` is the timeout for a single message to be sent.
@@ -54,29 +58,50 @@ pub(crate) async fn execute(
     };
 
     match id {
-        Some(id) if bulk.dry_run => {
-            let moved = action.dry_run(&store, id).await?;
-            let text = format!("message {id} would be {}", past(action.resolution()));
-            let caveats = Caveats { obstacle: None, risk: action.replacement_risk(&store, id).await? };
-            let overrides = overrides(&store, action.resolution(), &[id]).await?;
-            write(output, json!({ "id": id, "dry_run": true }), text, &caveats, &overrides, &moved)
-        }
-        Some(id) => one(action, &store, id, wait, output).await,
+        Some(id) => one(action, &store, id, &bulk, wait, output).await,
         None => many(action, &store, &filter, &bulk, output).await,
     }
 }
 
+/// Previews the action on one message, and asks first if it changes the order of others.
 async fn one(
     action: Action<'_>,
     store: &Store,
     id: MessageId,
+    bulk: &Bulk,
     wait: Option<Duration>,
     output: Output,
 ) -> anyhow::Result<()> {
-    let overrides = overrides(store, action.resolution(), &[id]).await?;
-    warn_of(&overrides);
+    let verb = past(action.resolution());
+    let Preview { moved, reordered } = action.preview(store, id).await?;
+    let overrides = overrides(store, action.resolution(), &[id], |_| reordered.is_some()).await?;
 
-    let Applied { status, obstacle, risk, moved, copy, .. } = action.apply(store, id).await?;
+    if bulk.dry_run {
+        let (document, text) = (json!({ "id": id, "dry_run": true }), format!("message {id} would be {verb}"));
+        let others = Others { moved, reordered, is_dry_run: true };
+        let caveats = Caveats { obstacle: None, risk: action.replacement_risk(store, id).await? };
+        return write(output, document, text, &caveats, &overrides, &others);
+    }
+
+    match reordering_warning(reordered.as_slice()).filter(|_| !bulk.yes) {
+        Some(warning) => {
+            confirm(&with_warnings(&format!("message {id} is late. {warning}"), &[], &overrides), 1, verb)?
+        }
+        None => warn_of(&overrides),
+    }
+    apply(action, store, id, &overrides, wait, output).await
+}
+
+async fn apply(
+    action: Action<'_>,
+    store: &Store,
+    id: MessageId,
+    overrides: &[Override],
+    wait: Option<Duration>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let Applied { status, obstacle, risk, moved, copy, reordered } = action.apply(store, id).await?;
+    let others = Others { moved, reordered, is_dry_run: false };
 
     let mut document = json!({ "id": id, "status": status });
     let mut done = format!("message {id} is {}", past(action.resolution()));
@@ -94,7 +119,7 @@ async fn one(
             (None, None) => format!("message {id} {}", outcome(action.resolution())),
             _ => done,
         };
-        return write(output, document, text, &Caveats { obstacle, risk }, &overrides, &moved);
+        return write(output, document, text, &Caveats { obstacle, risk }, overrides, &others);
     };
 
     // The wait shows what an obstacle or another rejection comes to, but not what a consumer drops.
@@ -106,7 +131,7 @@ async fn one(
     let is_sent = waited.as_ref().is_ok_and(|waited| waited.sent.is_ok());
     let text = if is_sent { format!("{done} and sent") } else { done.clone() };
 
-    write(output, document, text, &caveats, &overrides, &moved)?;
+    write(output, document, text, &caveats, overrides, &others)?;
     waited?.sent.map_err(|cause| anyhow!("{done}, but {cause}"))
 }
 
@@ -123,6 +148,14 @@ struct Caveats {
     risk: Option<Risk>,
 }
 
+/// What an action on one message does to others.
+struct Others {
+    /// To a new aggregate.
+    moved: Vec<MessageId>,
+    reordered: Option<Reordered>,
+    is_dry_run: bool,
+}
+
 /// Prints the result for one message, and the messages that move with it. Every form of the output has
 /// every caveat.
 fn write(
@@ -131,7 +164,7 @@ fn write(
     mut text: String,
     Caveats { obstacle, risk }: &Caveats,
     overrides: &[Override],
-    moved: &[MessageId],
+    Others { moved, reordered, is_dry_run }: &Others,
 ) -> anyhow::Result<()> {
     let obstacle = obstacle.iter().map(|obstacle| one_line(&obstacle.to_string()));
     let mut warnings: Vec<_> = obstacle.chain(risk.iter().map(Risk::to_string)).collect();
@@ -162,6 +195,11 @@ fn write(
         );
     }
 
+    if reordered.is_some() {
+        document["reordered"] = json!(reordered.as_slice());
+        text = [vec![text], reordered_lines(reordered.as_slice(), *is_dry_run)].concat().join("\n");
+    }
+
     output.write(&document, || text)
 }
 
@@ -185,6 +223,11 @@ async fn many(action: Action<'_>, store: &Store, args: &FilterArgs, bulk: &Bulk,
         Err(OperatorError::NoMatch) => {
             if let Some(left_out) = text::other_versions(&other_versions) {
                 bail!("nothing was {verb}, because {left_out}");
+            }
+            if !bulk.include_blocked
+                && blocked::select(store, filter, true).await?.iter().any(|it| it.kind == Some(GateKind::LateArrival))
+            {
+                bail!("nothing was {verb}, because the late messages that match are not heads: add --include-blocked");
             }
             if !by_cause && let Some(head) = blocked::select(store, filter, false).await?.first() {
                 bail!(
@@ -257,9 +300,10 @@ async fn carry_out(
     let verb = past(resolution);
 
     let mut rejected: Vec<_> =
-        plan.rejected().iter().map(|cause| Rejection { id: cause.id(), reason: cause.to_string() }).collect();
+        plan.rejected().iter().map(|cause| Rejection::new(cause.id(), cause.to_string())).collect();
     let unsendable = plan.unsendable().iter();
-    rejected.extend(unsendable.map(|(id, reason)| Rejection { id: *id, reason: format!("message {id}: {reason}") }));
+    rejected.extend(unsendable.map(|(id, reason)| Rejection::new(*id, format!("message {id}: {reason}"))));
+    rejected.extend(plan.late().iter().map(Rejection::of_late));
 
     let accepted = plan.accepted().len();
     let matched = accepted + rejected.len();
@@ -267,17 +311,24 @@ async fn carry_out(
     let mut may_have_arrived = plan.may_have_arrived().to_vec();
     let mut overrides = plan.overrides().to_vec();
 
-    let Progress { resolved, changed, delivered } = if bulk.dry_run || accepted == 0 {
-        Progress { resolved: plan.accepted().collect(), ..Progress::default() }
+    let Progress { resolved, changed, delivered, reordered, late } = if bulk.dry_run || accepted == 0 {
+        Progress { resolved: plan.accepted().collect(), reordered: plan.reordered().to_vec(), ..Progress::default() }
     } else {
         if bulk.yes {
             warn_of(&overrides);
         } else {
             let left_out = text::other_versions(&other_versions).map(|note| format!("; {note}")).unwrap_or_default();
-            confirm(&with_warnings(&format!("{question}{left_out}"), &may_have_arrived, &overrides), accepted, verb)?;
+            let order = reordering_warning(plan.reordered()).map(|warning| format!(". {warning}")).unwrap_or_default();
+            confirm(
+                &with_warnings(&format!("{question}{left_out}{order}"), &may_have_arrived, &overrides),
+                accepted,
+                verb,
+            )?;
         }
         execute_plan(plan, store, bulk.rate, verb).await?
     };
+
+    rejected.extend(late.iter().map(Rejection::of_late));
 
     // That is what a retry is for. But the operator who skips or replaces must learn of it.
     let delivered_meanwhile = if resolution == Answer::Retry { delivered.len() } else { 0 };
@@ -291,6 +342,7 @@ async fn carry_out(
     let report = Report {
         matched,
         resolved,
+        reordered,
         may_have_arrived,
         overrides: overrides.iter().map(Overridden::of).collect(),
         warnings: overrides.iter().map(override_warning).collect(),
@@ -332,7 +384,8 @@ async fn execute_plan(plan: Plan<'_>, store: &Store, rate: Rate, verb: &'static 
     };
     let bar = progress::bar(plan.accepted().len() as u64, verb);
     let show = |progress: &Progress| {
-        bar.set_position((progress.resolved.len() + progress.changed.len() + progress.delivered.len()) as u64);
+        let Progress { resolved, changed, delivered, late, .. } = progress;
+        bar.set_position((resolved.len() + changed.len() + delivered.len() + late.len()) as u64);
     };
     let result = plan.execute(store, rate.per_second(), interrupt, show).await;
     bar.finish_and_clear();
@@ -345,9 +398,6 @@ async fn execute_plan(plan: Plan<'_>, store: &Store, rate: Rate, verb: &'static 
     })
 }
 
-/// Maximum ids in text output; JSON has them all.
-const LISTED: usize = 10;
-
 /// The result as `--json` prints it.
 #[derive(Serialize)]
 pub(crate) struct Report {
@@ -356,7 +406,10 @@ pub(crate) struct Report {
     /// Resolved or, with `dry_run`, resolvable.
     #[serde(rename = "answered")]
     pub(crate) resolved: Vec<MessageId>,
-    /// Those of them whose new contents a consumer may drop as a duplicate.
+    /// The aggregates whose late messages took their places, or would.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    reordered: Vec<Reordered>,
+    /// The resolved messages whose new contents a consumer may drop as a duplicate.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) may_have_arrived: Vec<MessageId>,
     /// Those of them that are gates which guard a promise.
@@ -398,6 +451,19 @@ impl Overridden {
 pub(crate) struct Rejection {
     pub(crate) id: MessageId,
     pub(crate) reason: String,
+    /// Set if a late message of its aggregate cannot take its place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    refusal: Option<OrderObstacle>,
+}
+
+impl Rejection {
+    const fn new(id: MessageId, reason: String) -> Self {
+        Self { id, reason, refusal: None }
+    }
+
+    fn of_late(refused: &OrderRefused) -> Self {
+        Self { id: refused.id, reason: refused.to_string(), refusal: Some(refused.obstacle) }
+    }
 }
 
 impl Report {
@@ -413,6 +479,7 @@ impl Report {
             listed(&self.resolved)
         )];
 
+        lines.extend(reordered_lines(&self.reordered, self.dry_run));
         lines.extend(deduplicated(&self.may_have_arrived));
         lines.extend(text::other_versions(&self.other_versions));
 
@@ -443,14 +510,4 @@ impl Report {
 /// The warning for these replacements, if there are any.
 fn deduplicated(ids: &[MessageId]) -> Option<String> {
     (!ids.is_empty()).then(|| format!("{}{} {}", messages(ids.len() as u64), listed(ids), Risk::MAY_HAVE_ARRIVED))
-}
-
-/// The first ids, in parentheses.
-pub(crate) fn listed(ids: &[MessageId]) -> String {
-    let first: Vec<_> = ids.iter().take(LISTED).map(ToString::to_string).collect();
-    match ids.len() {
-        0 => String::new(),
-        1..=LISTED => format!(" ({})", first.join(", ")),
-        _ => format!(" ({}, ...)", first.join(", ")),
-    }
 }

@@ -57,9 +57,11 @@ impl From<OperatorError> for Failure {
                  If it keeps being retried, hold its aggregate first."
                 ))
             }
-            OperatorError::Resolve(AnswerError::Overtaken(_)) | OperatorError::Hold(_) | OperatorError::Moving => {
-                Self::conflict(error.to_string())
-            }
+            OperatorError::Resolve(AnswerError::Overtaken(_))
+            | OperatorError::Waiting(_)
+            | OperatorError::Late(_)
+            | OperatorError::Hold(_)
+            | OperatorError::Moving => Self::conflict(error.to_string()),
             _ => Self::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
         }
     }

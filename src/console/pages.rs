@@ -17,4 +17,5 @@ pub(super) mod resend;
 pub(super) mod resolve;
 pub(super) mod search;
 pub(super) mod sign_in;
+pub(super) mod stop_waiting;
 mod timeline;

@@ -22,7 +22,7 @@ use super::command;
 use super::failure::Failure;
 use super::pages::{
     actions, aggregate, audit, bulk, causes, holds, message, messages, overview, repair, replace, resend, resolve,
-    search, sign_in,
+    search, sign_in, stop_waiting,
 };
 use super::ui::layout::Page;
 use super::ui::link;
@@ -51,6 +51,7 @@ pub(crate) async fn serve(listener: TcpListener, app: Arc<App>, stop: Cancellati
         .route("/search", get(search::show))
         .route("/causes", get(causes::show))
         .route("/aggregate", get(aggregate::show))
+        .route("/aggregate/stop-waiting", get(stop_waiting::show))
         .route("/messages", get(messages::show))
         .route("/message", get(message::show))
         .route("/message/payload", post(message::show_payload))
@@ -59,6 +60,7 @@ pub(crate) async fn serve(listener: TcpListener, app: Arc<App>, stop: Cancellati
         .route("/holds", get(holds::show))
         .route("/hold", post(holds::hold))
         .route("/unhold", post(holds::unhold))
+        .route("/stop-waiting", post(stop_waiting::submit))
         .route("/bulk", post(bulk::plan))
         .route("/resend", post(resend::plan))
         .route("/repair", get(repair::show))

@@ -1,10 +1,14 @@
 //! How the commands and the console word the advice on a kind of gate.
 
-use super::text::{self, one_line, shortened};
+use super::text::{self, messages, one_line, shortened};
 use crate::inspect::gate_kinds::{KindCount, KindCounts};
 use crate::message::MessageId;
 use crate::model::gate_kind::GateKind;
+use crate::operator::Reordered;
 use crate::operator::overrides::Override;
+
+/// Maximum entries of a list in text output; JSON has them all.
+pub(crate) const LISTED: usize = 10;
 
 /// Such as `30 ChangedReplay gates`.
 pub(crate) fn counted(count: u64, kind: GateKind) -> String {
@@ -80,14 +84,14 @@ fn steps_to_decide(id: MessageId, kinds: &[GateKind], shows_payload: bool) -> St
     } else {
         format!(" or `outbox retry row:{id} --dry-run`")
     };
-    let reorder = if kinds.contains(&GateKind::LateArrival) {
-        "with the operator role, see whether the order can be restored: `outbox reorder --dry-run`\n"
+    let out_of_order = if kinds.contains(&GateKind::LateArrival) {
+        "\nif the order cannot be restored and does not matter, add --out-of-order"
     } else {
         ""
     };
     format!(
-        "{look}{reorder}once you have decided, preview it with `outbox skip row:{id} --reason=dismissed --dry-run`{retry}, \
-         and then repeat that without --dry-run"
+        "{look}once you have decided, preview it with `outbox skip row:{id} --reason=dismissed --dry-run`{retry}, \
+         and then repeat that without --dry-run{out_of_order}"
     )
 }
 
@@ -95,4 +99,69 @@ fn steps_to_decide(id: MessageId, kinds: &[GateKind], shows_payload: bool) -> St
 pub(crate) fn override_warning(it: &Override) -> String {
     let gates = counted(it.ids.len() as u64, it.kind);
     format!("The selection has {gates}. {} {}", it.consequence, it.kind.guidance().check)
+}
+
+/// What an operator confirms before late messages take their places, without a final period. `None` if nothing
+/// else changes.
+pub(crate) fn reordering_warning(reordered: &[Reordered]) -> Option<String> {
+    let count = reordered.iter().filter(|it| it.changes_anything()).count();
+    let moved = reordered.iter().map(|it| it.moved.len() as u64).sum();
+    let action = format!(
+        "All late messages of {} are applied before their successors, and {} will move to the end",
+        aggregates(count),
+        messages(moved)
+    );
+    let tried = tried_successors(reordered).map(|tried| format!("; {tried}")).unwrap_or_default();
+    (count > 0).then(|| format!("{action}{tried}"))
+}
+
+/// The lines of a result that say how late messages took their places, or would.
+pub(crate) fn reordered_lines(reordered: &[Reordered], is_dry_run: bool) -> Vec<String> {
+    let changed: Vec<_> = reordered.iter().filter(|it| it.changes_anything()).collect();
+    if changed.is_empty() {
+        return Vec::new();
+    }
+
+    let would_be = if is_dry_run { "would be " } else { "" };
+    let mut lines = vec![format!("{would_be}reordered: {}", aggregates(changed.len()))];
+    for Reordered { aggregate_id, admitted, moved, .. } in changed.iter().take(LISTED) {
+        let moved: Vec<_> = moved.iter().map(|it| it.id).collect();
+        let (aggregate_id, admitted, moved) = (one_line(aggregate_id), with_ids(admitted), with_ids(&moved));
+        lines.push(format!("  {aggregate_id}: {admitted} admitted, {moved} moved to the end"));
+    }
+    if changed.len() > LISTED {
+        lines.push(format!("  and {} more, use --json to list all", changed.len() - LISTED));
+    }
+    lines.extend(tried_successors(reordered));
+    lines
+}
+
+fn tried_successors(reordered: &[Reordered]) -> Option<String> {
+    let ids: Vec<_> = reordered.iter().flat_map(|it| it.tried.iter().copied()).collect();
+    (!ids.is_empty()).then(|| {
+        format!(
+            "already tried, and to be tried again with the same idempotency key: {}. If such a try called a \
+             provider, that call may have taken effect before the late message",
+            with_ids(&ids)
+        )
+    })
+}
+
+fn with_ids(ids: &[MessageId]) -> String {
+    format!("{}{}", messages(ids.len() as u64), listed(ids))
+}
+
+/// The first ids, in parentheses.
+pub(crate) fn listed(ids: &[MessageId]) -> String {
+    let first: Vec<_> = ids.iter().take(LISTED).map(ToString::to_string).collect();
+    match ids.len() {
+        0 => String::new(),
+        1..=LISTED => format!(" ({})", first.join(", ")),
+        _ => format!(" ({}, ...)", first.join(", ")),
+    }
+}
+
+/// `1 aggregate`, `2 aggregates`.
+pub(crate) fn aggregates(count: usize) -> String {
+    if count == 1 { "1 aggregate".to_owned() } else { format!("{count} aggregates") }
 }

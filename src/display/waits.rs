@@ -110,10 +110,6 @@ pub(crate) fn lacks(wait: &Wait) -> String {
         return "nothing more: a dispatcher is about to put the messages in order".to_owned();
     }
 
-    let name = |Missing { source, producer_id, event_type, .. }: &Missing| match event_type {
-        Some(event_type) => format!("{source}/{producer_id} ({event_type})"),
-        None => format!("{source}/{producer_id}"),
-    };
-    let names: Vec<_> = wait.missing.iter().map(name).collect();
+    let names: Vec<_> = wait.missing.iter().map(Missing::to_string).collect();
     one_line(&(names.join(", ") + if wait.has_more_missing { " and more" } else { "" }))
 }

@@ -60,7 +60,7 @@ impl MessageRef {
         }
     }
 
-    /// The row id, which `outbox reorder` may have changed. Fails if more than one message could be meant.
+    /// The row id, which a late message may have changed. Fails if more than one message could be meant.
     pub(crate) async fn resolve(&self, store: &Store) -> anyhow::Result<MessageId> {
         match self {
             Self::Row(id) => Ok(inbox::current_id(store, *id).await?),

@@ -1,5 +1,7 @@
 //! The aggregates of an inbox that wait for a predecessor (P10), and the messages that they lack.
 
+use std::fmt;
+
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
@@ -31,6 +33,13 @@ pub(crate) struct Missing {
     /// `None` if the link had no room for it.
     pub(crate) event_type: Option<String>,
     pub(crate) is_from_topic: bool,
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.source, self.producer_id)?;
+        self.event_type.as_ref().map_or(Ok(()), |event_type| write!(f, " ({event_type})"))
+    }
 }
 
 impl Wait {

@@ -93,12 +93,13 @@ const POSSIBLE_DUPLICATE: Guidance = Guidance {
 const LATE_ARRIVAL: Guidance = Guidance {
     code: "LateArrival",
     guards_promise: true,
-    meaning: "The message arrived after a later message of its aggregate.",
-    check: "If no later message has taken effect, restore the order with the command `reorder`, which needs the \
-            operator role. Otherwise decide whether the order matters. An amount can be added late, but an old \
-            address must not replace a new one.",
-    retry: "A retry applies the message out of order, so it can overwrite newer state.",
-    replace: "A replacement is applied out of order, so it can overwrite newer state.",
+    meaning: "The message arrived after a later message of its aggregate, and could not take its place by itself.",
+    check: "Preview a retry with the operator role. If it cannot restore the order, decide whether the order matters. \
+            An amount can be added late, but an old address must not replace a new one.",
+    retry: "A retry restores the order if no later message has taken effect. Otherwise it needs `--out-of-order`, and \
+            can overwrite newer state.",
+    replace: "A replacement restores the order if no later message has taken effect. Otherwise it needs \
+              `--out-of-order`, and can overwrite newer state.",
     skip: "A skip never applies the message, so its effect is lost unless a later message has superseded it.",
 };
 

@@ -6,20 +6,24 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use sqlx::PgConnection;
 use tokio::time::{Instant, sleep};
 
 use super::error::OperatorError;
+use super::late::InOrder;
 use super::obstacle::{Obstacle, Risk, may_have_arrived};
+use super::reorder::{Reordered, TRANSIENT_TIMEOUT};
 use super::repair::{Repair, Repaired};
 use super::resolution::{Answer, AnswerError, NewContents};
 use super::{repair, resolution};
-use crate::inbox;
 use crate::inbox::effects::{Contradiction, Effect};
 use crate::inspect::blocked;
 use crate::message::{MessageId, Status};
+use crate::model::gate_kind::GateKind;
 use crate::model::target::Death;
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, failed};
 use crate::validation::{json, text_body_size};
+use crate::{inbox, inspect};
 
 /// Why a refused message is not simply retried.
 pub(super) const RECORDED: &str = "its handler committed outbox_apply and then failed, so it would now be dropped as a \
@@ -41,6 +45,7 @@ pub struct Action<'a> {
     reason: Option<&'a str>,
     seen: Option<Seen<'a>>,
     pub(super) applies_again: bool,
+    pub(super) allows_out_of_order: bool,
 }
 
 /// What the operator based the action on.
@@ -67,19 +72,49 @@ pub struct Applied {
     pub moved: Vec<MessageId>,
     /// The copy that is delivered instead, if a done message is [applied again](Action::applying_again).
     pub copy: Option<MessageId>,
+    /// How a late message took its place.
+    pub reordered: Option<Reordered>,
+}
+
+/// What an action would do to other messages than its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Preview {
+    /// Later messages that would move with it to a new aggregate.
+    pub moved: Vec<MessageId>,
+    /// How a late message would take its place. Have the operator confirm that.
+    pub reordered: Option<Reordered>,
+}
+
+impl Applied {
+    const fn new(status: Status, obstacle: Option<Obstacle>) -> Self {
+        Self { status, obstacle, risk: None, moved: Vec::new(), copy: None, reordered: None }
+    }
 }
 
 impl<'a> Action<'a> {
     /// Makes a dead or failing message, or a scheduled head that blocks others, due, with its attempts reset.
+    ///
+    /// A late message of an inbox first gets its place before its successors, which needs the operator role. Where
+    /// that is impossible, the action fails, unless it [allows another order](Self::allowing_out_of_order). The same
+    /// holds for a replacement.
     #[must_use]
     pub const fn retry(by: &'a str, reason: Option<&'a str>) -> Self {
-        Self { resolution: Answer::Retry, repair: None, by, reason, seen: None, applies_again: false }
+        Self {
+            resolution: Answer::Retry,
+            repair: None,
+            by,
+            reason,
+            seen: None,
+            applies_again: false,
+            allows_out_of_order: false,
+        }
     }
 
     /// Marks a message as done without sending it.
     #[must_use]
     pub const fn skip(by: &'a str, reason: &'a str) -> Self {
-        Self { resolution: Answer::Skip, repair: None, by, reason: Some(reason), seen: None, applies_again: false }
+        Self { resolution: Answer::Skip, ..Self::retry(by, Some(reason)) }
     }
 
     /// Retries a blocked message with new contents, and keeps the old ones.
@@ -91,14 +126,7 @@ impl<'a> Action<'a> {
         for (part, text) in [("payload", contents.payload), ("headers object", contents.headers)] {
             text.map_or(Ok(()), json::check).map_err(|reason| OperatorError::InvalidJson { part, reason })?;
         }
-        Ok(Self {
-            resolution: Answer::ReplaceContents(contents),
-            repair: None,
-            by,
-            reason: Some(reason),
-            seen: None,
-            applies_again: false,
-        })
+        Ok(Self { resolution: Answer::ReplaceContents(contents), ..Self::retry(by, Some(reason)) })
     }
 
     /// Like [`replace`](Self::replace), but can also change aggregate and event type, and send text.
@@ -151,10 +179,7 @@ impl<'a> Action<'a> {
         Ok(Self {
             resolution: Answer::ReplaceContents(contents),
             repair: Some(repair),
-            by,
-            reason: Some(reason),
-            seen: None,
-            applies_again: false,
+            ..Self::retry(by, Some(reason))
         })
     }
 
@@ -182,6 +207,13 @@ impl<'a> Action<'a> {
         Self { applies_again: !matches!(self.resolution, Answer::Skip), ..self }
     }
 
+    /// Lets a retry or replacement admit a late message whose order cannot be restored, so that it can overwrite
+    /// newer state. Where the order can be restored, it still is.
+    #[must_use]
+    pub const fn allowing_out_of_order(self) -> Self {
+        Self { allows_out_of_order: true, ..self }
+    }
+
     /// What the action does to a message.
     #[must_use]
     pub const fn resolution(&self) -> Answer<'a> {
@@ -200,15 +232,26 @@ impl<'a> Action<'a> {
     /// # Errors
     /// As for [`apply`](Self::apply).
     pub async fn dry_run(&self, store: &Store, id: MessageId) -> Result<Vec<MessageId>, OperatorError> {
+        Ok(self.preview(store, id).await?.moved)
+    }
+
+    /// Like [`dry_run`](Self::dry_run), and also says how a late message would take its place. Read-only.
+    ///
+    /// # Errors
+    /// As for [`apply`](Self::apply).
+    pub async fn preview(&self, store: &Store, id: MessageId) -> Result<Preview, OperatorError> {
         let deadline = Instant::now() + FLIGHT_TIMEOUT;
         loop {
             let (death, status) = self.settled_target(store, id, deadline).await?;
             if status == Status::Done {
-                return Ok(Vec::new());
+                return Ok(Preview::default());
             }
             match self.repair_if_needed(store, (&death, status), true).await {
                 Err(error) if was_claimed_meanwhile(&error, status) && Instant::now() < deadline => {}
-                moved => return Ok(moved?.unwrap_or_default()),
+                moved => {
+                    let moved = moved?.unwrap_or_default();
+                    return Ok(Preview { moved, reordered: self.reordering(store, id).await? });
+                }
             }
         }
     }
@@ -218,13 +261,17 @@ impl<'a> Action<'a> {
     /// accepts only the first three. A skip also accepts a done message whose response and record disagree.
     ///
     /// # Errors
-    /// The message is unknown, has another status, would be invalid or out of order, or was
-    /// resolved concurrently; or the database failed.
+    /// The message is unknown, has another status, would be invalid or out of order, waits for
+    /// a predecessor, or was resolved concurrently; or the database failed.
     pub async fn apply(&self, store: &Store, id: MessageId) -> Result<Applied, OperatorError> {
-        let deadline = Instant::now() + FLIGHT_TIMEOUT;
+        let started = Instant::now();
+        let deadline = started + FLIGHT_TIMEOUT;
         loop {
             let (death, status) = self.settled_target(store, id, deadline).await?;
-            match self.apply_to(store, death, status).await {
+            match Box::pin(self.apply_to(store, death, status)).await {
+                Err(OperatorError::Late(it)) if it.obstacle.is_transient() && started.elapsed() < TRANSIENT_TIMEOUT => {
+                    sleep(FLIGHT_POLL).await;
+                }
                 Err(error) if was_claimed_meanwhile(&error, status) && Instant::now() < deadline => {}
                 result => return result,
             }
@@ -238,8 +285,12 @@ impl<'a> Action<'a> {
                 .await?
                 .ok_or(AnswerError::Changed(id))?;
             let obstacle = Obstacle::find(store, copy).await.ok().flatten();
-            return Ok(Applied { status: Status::Pending, obstacle, risk: None, moved: Vec::new(), copy: Some(copy) });
+            return Ok(Applied { copy: Some(copy), ..Applied::new(Status::Pending, obstacle) });
         }
+        if let Some(applied) = self.apply_if_late(store, &death, status).await? {
+            return Ok(applied);
+        }
+
         let risk = self.replacement_risk(store, id).await?;
         let moved = self.repair_if_needed(store, (&death, status), false).await?;
         if moved.is_none() && self.resolve(store, &[death], status).await?.is_empty() {
@@ -247,12 +298,37 @@ impl<'a> Action<'a> {
         }
         if self.resolution == Answer::Skip {
             let obstacle = Obstacle::after_skip(store, id).await.ok().flatten();
-            return Ok(Applied { status: Status::Done, obstacle, risk: None, moved: Vec::new(), copy: None });
+            return Ok(Applied::new(Status::Done, obstacle));
         }
         let risk =
             if self.resolution == Answer::Retry { Risk::after_retry(store, id).await.ok().flatten() } else { risk };
         let obstacle = Obstacle::find(store, id).await.ok().flatten();
-        Ok(Applied { status: Status::Pending, obstacle, risk, moved: moved.unwrap_or_default(), copy: None })
+        Ok(Applied { risk, moved: moved.unwrap_or_default(), ..Applied::new(Status::Pending, obstacle) })
+    }
+
+    /// Gives a late message its place, and resolves it. `None` if it is resolved where it is.
+    async fn apply_if_late(
+        &self,
+        store: &Store,
+        death: &Death,
+        status: Status,
+    ) -> Result<Option<Applied>, OperatorError> {
+        let id = death.id;
+        let Some(order) = self.reordering(store, id).await.transpose() else { return Ok(None) };
+        // Invalid contents are reported first, since no option helps against those.
+        let moved = self.repair_if_needed(store, (death, status), true).await?;
+        order?;
+
+        let needs_repair = moved.iter().map(|_| id).collect();
+        match self.resolve_in_order(store, std::slice::from_ref(death), status, &needs_repair).await? {
+            InOrder::Restored { reordered, .. } => {
+                let obstacle = Obstacle::find(store, reordered.new_id(id)).await.ok().flatten();
+                let moved = moved.unwrap_or_default();
+                Ok(Some(Applied { moved, reordered: Some(reordered), ..Applied::new(Status::Pending, obstacle) }))
+            }
+            InOrder::Refused(refusal) => Err(refusal.of(id).into()),
+            InOrder::Changed => Err(AnswerError::Changed(id).into()),
+        }
     }
 
     /// The risk of replacing this blocked message. `None` for a retry or a skip.
@@ -314,6 +390,10 @@ impl<'a> Action<'a> {
 
     /// The failure to resolve. The write is fenced by the same status and lease version (P4).
     async fn target(&self, store: &Store, id: MessageId) -> Result<(Death, Status), OperatorError> {
+        if inspect::gate_kinds(store, &[id]).await?.main(id) == GateKind::MissingPredecessor {
+            return Err(OperatorError::Waiting(id));
+        }
+
         let (death, status) = match self.inapplicable(store, &[id]).await?.pop() {
             Some(Contradiction { status: Status::Done, aggregate_id, lease_version, effect, .. }) => {
                 if !self.applies_again || self.resolution != Answer::Retry {
@@ -327,6 +407,12 @@ impl<'a> Action<'a> {
             _ => match resolution::resolvable(store, id, self.resolution).await {
                 Err(AnswerError::NotDead { status: Status::Done, .. }) if self.applies_again => {
                     return Err(OperatorError::NotContradicted(id));
+                }
+                Err(AnswerError::NotDead { status: Status::Pending, .. })
+                    if self.reordering(store, id).await?.is_some() =>
+                {
+                    let row = inspect::show(store, id).await?.ok_or(AnswerError::Changed(id))?;
+                    (Death { id, aggregate_id: row.aggregate_id, lease_version: row.lease_version }, Status::Pending)
                 }
                 resolvable => resolvable?,
             },
@@ -376,6 +462,30 @@ impl<'a> Action<'a> {
         (death, status): (&Death, Status),
         is_dry_run: bool,
     ) -> Result<Repaired, StoreError> {
+        let failed = failed("replace");
+
+        // Read committed: the order checks must see what was committed before the locks were taken.
+        let mut tx = store.begin().await.map_err(&failed)?;
+        if self.applies_again && !is_dry_run {
+            let deaths = std::slice::from_ref(death);
+            resolution::apply_again(store, &mut tx, deaths, self.by, self.reason).await.map_err(&failed)?;
+        }
+        let repaired = self.repair_within(store, &mut tx, (death, status), is_dry_run).await?;
+
+        match repaired {
+            Repaired::Done { .. } if !is_dry_run => resolution::commit(store, tx).await.map_err(&failed)?,
+            _ => tx.rollback().await.map_err(&failed)?,
+        }
+        Ok(repaired)
+    }
+
+    pub(super) async fn repair_within(
+        &self,
+        store: &Store,
+        tx: &mut PgConnection,
+        (death, status): (&Death, Status),
+        is_dry_run: bool,
+    ) -> Result<Repaired, StoreError> {
         let Some(contents) = self.resolution.new_contents() else {
             return Ok(Repaired::Rejected(format!(
                 "it was invalid when it was written, so it needs `outbox replace`: see `outbox show {}`",
@@ -384,7 +494,7 @@ impl<'a> Action<'a> {
         };
         let audit = (!is_dry_run).then_some((self.by, self.reason.unwrap_or_default()));
         let repair = self.repair.unwrap_or_default();
-        repair::repair_gate(store, (death, status), contents, repair, audit, self.applies_again).await
+        repair::repair_gate(store, tx, (death, status), contents, repair, audit).await
     }
 }
 

@@ -1,6 +1,6 @@
 //! Bulk actions: select the messages first, then resolve them at a limited rate.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::num::NonZeroU32;
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,8 +9,10 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::action::{Action, FLIGHT_TIMEOUT, RECORDED};
-use super::error::OperatorError;
+use super::error::{OperatorError, WAITING};
+use super::late::{InOrder, Order};
 use super::overrides::{Override, overrides};
+use super::reorder::{OrderRefused, Reordered, TRANSIENT_TIMEOUT};
 use super::repair::Repaired;
 use super::resolution;
 use super::resolution::{Answer, Overtaken};
@@ -18,6 +20,7 @@ use crate::inspect::blocked::{self, Blocked};
 use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
 use crate::model::fingerprint::Fingerprint;
+use crate::model::gate_kind::GateKind;
 use crate::model::target::{Death, HoldKind};
 use crate::store::{Store, StoreError};
 use crate::{inspect, registry};
@@ -41,6 +44,8 @@ pub struct Plan<'a> {
     accepted: Vec<SelectedMessage>,
     rejected: Vec<Overtaken>,
     unsendable: Vec<(MessageId, String)>,
+    reordered: Vec<Reordered>,
+    late: Vec<OrderRefused>,
     needs_repair: HashSet<MessageId>,
     may_have_arrived: Vec<MessageId>,
     overrides: Vec<Override>,
@@ -71,6 +76,10 @@ pub struct Progress {
     pub changed: Vec<MessageId>,
     /// Failing messages that a dispatcher delivered before their turn.
     pub delivered: Vec<MessageId>,
+    /// The aggregates whose late messages took their places.
+    pub reordered: Vec<Reordered>,
+    /// Messages left alone because the order of their aggregate could no longer be restored.
+    pub late: Vec<OrderRefused>,
 }
 
 /// A bulk action stopped early. Plan it again to resolve the remaining gates.
@@ -127,16 +136,22 @@ impl<'a> Plan<'a> {
         }
 
         let accepted = accepted.into_iter().map(|message| SelectedMessage::fixed(message.seen, Status::Done)).collect();
-        Ok(Self {
-            action: Action::skip(by, reason),
+        Ok(Self::unchecked(Action::skip(by, reason), accepted))
+    }
+
+    fn unchecked(action: Action<'a>, accepted: Vec<SelectedMessage>) -> Self {
+        Self {
+            action,
             accepted,
             rejected: Vec::new(),
             unsendable: Vec::new(),
+            reordered: Vec::new(),
+            late: Vec::new(),
             needs_repair: HashSet::new(),
             may_have_arrived: Vec::new(),
             overrides: Vec::new(),
             warning: None,
-        })
+        }
     }
 
     /// Selects blocked heads in any state. The filter's fingerprint names their cause, as
@@ -208,9 +223,13 @@ impl<'a> Plan<'a> {
         let mut rejected_ids: HashSet<_> =
             rejected.iter().map(Overtaken::id).chain(unsendable.iter().map(|(id, _)| *id)).collect();
 
+        let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
+        let kinds = inspect::gate_kinds(store, &ids).await?;
+        let waiting = kinds.ids_of(GateKind::MissingPredecessor).into_iter().filter(|id| rejected_ids.insert(*id));
+        unsendable.extend(waiting.map(|id| (id, WAITING.to_owned())));
+
         let needs_repair = action.needs_repair(store, &deaths).await?;
         if !action.applies_again {
-            let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
             let recorded = action.inapplicable(store, &ids).await?.into_iter().filter(|it| rejected_ids.insert(it.id));
             unsendable.extend(recorded.map(|it| (it.id, RECORDED.to_owned())));
         }
@@ -225,11 +244,54 @@ impl<'a> Plan<'a> {
         }
 
         accepted.retain(|target| !rejected_ids.contains(&target.seen.id));
-        let ids: Vec<_> = accepted.iter().map(|target| target.seen.id).collect();
-        let may_have_arrived = action.may_be_deduplicated(store, &ids).await?;
-        let overrides = overrides(store, action.resolution(), &ids).await?;
+        let mut plan = Self { rejected, unsendable, needs_repair, ..Self::unchecked(action, accepted) };
+        if action.resolution() != Answer::Skip {
+            plan.check_order(store, |id| kinds.all(id).contains(&GateKind::LateArrival)).await?;
+        }
 
-        Ok(Self { action, accepted, rejected, unsendable, needs_repair, may_have_arrived, overrides, warning: None })
+        let ids: Vec<_> = plan.accepted().collect();
+        let in_order: HashSet<_> = plan.split().0.iter().flatten().map(|death| death.id).collect();
+        plan.may_have_arrived = action.may_be_deduplicated(store, &ids).await?;
+        plan.overrides = overrides(store, action.resolution(), &ids, |id| in_order.contains(&id)).await?;
+        Ok(plan)
+    }
+
+    /// Decides on each aggregate with a late message. If that cannot take its place, the aggregate's other messages
+    /// are excluded too, since a retried successor would overtake it.
+    async fn check_order(&mut self, store: &Store, is_late: impl Fn(MessageId) -> bool) -> Result<(), StoreError> {
+        let late = self.accepted.iter().filter(|target| is_late(target.seen.id));
+        let aggregates: BTreeSet<_> = late.map(|target| target.seen.aggregate_id.clone()).collect();
+
+        let mut refusals = HashMap::new();
+        for aggregate_id in aggregates {
+            match self.action.order_of(store, &aggregate_id).await? {
+                Order::Restorable(reordered) => self.reordered.push(reordered),
+                Order::Overridden => {}
+                Order::Refused(refusal) => {
+                    refusals.insert(aggregate_id, refusal);
+                }
+            }
+        }
+
+        self.accepted.retain(|SelectedMessage { seen, .. }| {
+            let refusal = refusals.get(&seen.aggregate_id);
+            self.late.extend(refusal.map(|refusal| refusal.of(seen.id)));
+            refusal.is_none()
+        });
+        Ok(())
+    }
+
+    /// The accepted gates of each aggregate whose order is restored, and all other accepted messages.
+    fn split(&self) -> (VecDeque<Vec<Death>>, VecDeque<SelectedMessage>) {
+        let mut in_order: BTreeMap<_, _> = self.reordered.iter().map(|it| (&it.aggregate_id, Vec::new())).collect();
+        let mut others = VecDeque::new();
+        for target in &self.accepted {
+            match in_order.get_mut(&target.seen.aggregate_id).filter(|_| target.status == Status::Dead) {
+                Some(gates) => gates.push(target.seen.clone()),
+                None => others.push_back(target.clone()),
+            }
+        }
+        (in_order.into_values().collect(), others)
     }
 
     /// The messages to resolve.
@@ -261,15 +323,28 @@ impl<'a> Plan<'a> {
         &self.rejected
     }
 
-    /// Matching messages that are excluded because they would still be invalid, or be dropped as
-    /// duplicates, with the reasons.
+    /// Matching messages that are excluded because they would still be invalid, be dropped as
+    /// duplicates, or overtake a missing predecessor, with the reasons.
     #[must_use]
     pub fn unsendable(&self) -> &[(MessageId, String)] {
         &self.unsendable
     }
 
+    /// The aggregates whose late messages will take their places. Have the operator confirm that.
+    #[must_use]
+    pub fn reordered(&self) -> &[Reordered] {
+        &self.reordered
+    }
+
+    /// Matching messages that are excluded because a late message of their aggregate cannot take its place.
+    #[must_use]
+    pub fn late(&self) -> &[OrderRefused] {
+        &self.late
+    }
+
     /// Resolves up to `rate` messages per second, calling `on_progress` after each batch. A head that
-    /// is in flight goes to the end, and is tried for up to a minute after the others.
+    /// is in flight goes to the end, and is tried for up to a minute after the others. An aggregate whose
+    /// order is restored counts as one message.
     ///
     /// # Errors
     /// The database failed, or `cancel` completed. Cancellation takes effect between batches.
@@ -288,7 +363,29 @@ impl<'a> Plan<'a> {
         let mut cancel = pin!(cancel);
         let mut progress = Progress::default();
 
-        let mut queue: VecDeque<_> = self.accepted.iter().cloned().collect();
+        let (mut aggregates, mut queue) = self.split();
+
+        // Each round repeats the aggregates that had a transient obstacle.
+        let mut deadline = None;
+        while !aggregates.is_empty() {
+            let is_last_round = deadline.is_some_and(|deadline| Instant::now() >= deadline);
+            for (index, gates) in std::mem::take(&mut aggregates).into_iter().enumerate() {
+                if index % batch_size == 0 {
+                    tokio::select! {
+                        biased;
+                        () = &mut cancel => return Err(Stopped { progress, failure: None }),
+                        _ = ticks.tick() => {}
+                    }
+                }
+                match self.resolve_in_order(store, gates, is_last_round, &mut progress).await {
+                    Ok(busy) => aggregates.extend(busy),
+                    Err(error) => return Err(Stopped { progress, failure: Some(error) }),
+                }
+                on_progress(&progress);
+            }
+            deadline.get_or_insert_with(|| Instant::now() + TRANSIENT_TIMEOUT);
+        }
+
         let mut untouched = queue.len();
         let mut deadline = Instant::now();
 
@@ -313,6 +410,29 @@ impl<'a> Plan<'a> {
             on_progress(&progress);
         }
         Ok(progress)
+    }
+
+    /// Resolves the gates of one aggregate. Returns them if they are to be tried again.
+    async fn resolve_in_order(
+        &self,
+        store: &Store,
+        gates: Vec<Death>,
+        is_last_try: bool,
+        progress: &mut Progress,
+    ) -> Result<Option<Vec<Death>>, StoreError> {
+        let ids = gates.iter().map(|gate| gate.id);
+        match self.action.resolve_in_order(store, &gates, Status::Dead, &self.needs_repair).await? {
+            InOrder::Restored { reordered, resolved } => {
+                let taken: HashSet<_> = resolved.iter().collect();
+                progress.changed.extend(ids.filter(|id| !taken.contains(id)));
+                progress.resolved.extend(&resolved);
+                progress.reordered.push(reordered);
+            }
+            InOrder::Refused(refusal) if refusal.obstacle.is_transient() && !is_last_try => return Ok(Some(gates)),
+            InOrder::Refused(refusal) => progress.late.extend(ids.map(|id| refusal.of(id))),
+            InOrder::Changed => progress.changed.extend(ids),
+        }
+        Ok(None)
     }
 
     /// Returns the targets to try again, because a dispatcher has them.

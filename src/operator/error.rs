@@ -1,10 +1,16 @@
 //! Why an action was rejected or failed.
 
 use super::hold::HoldError;
+use super::reorder::OrderRefused;
 use super::resolution::AnswerError;
 use crate::message::{MessageId, Status};
 use crate::model::target::HoldKind;
 use crate::store::StoreError;
+
+/// Why the gate of a waiting aggregate takes no retry, replacement or skip.
+pub(super) const WAITING: &str = "its aggregate waits for an earlier message, which `outbox blocked` names. Bring that \
+                                  back with the command `reconcile --repair` or, if it is gone for good, end the wait \
+                                  with the command `stop-waiting`";
 
 /// An operator's action was rejected, or the database failed.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +35,12 @@ pub enum OperatorError {
         /// The cause and its remedy.
         reason: String,
     },
+    /// The message is the gate at which its aggregate waits for a predecessor.
+    #[error("message {0} is unchanged: {WAITING}")]
+    Waiting(MessageId),
+    /// The message is late, and cannot take its place.
+    #[error(transparent)]
+    Late(#[from] OrderRefused),
     /// The message is done, although its handler's response and record disagree.
     #[error(
         "message {id} is done, and listed as \"{effect}\": check your data, then use \

@@ -17,16 +17,20 @@ pub(crate) struct Override {
 }
 
 /// What this resolution of these messages would override, the most serious kind first. Call it before
-/// resolving them, while they are still dead.
+/// resolving them, while they are still dead. A late message overrides nothing if it `takes_its_place`.
 pub(crate) async fn overrides(
     store: &Store,
     resolution: Answer<'_>,
     ids: &[MessageId],
+    takes_its_place: impl Fn(MessageId) -> bool,
 ) -> Result<Vec<Override>, StoreError> {
     let kinds = inspect::gate_kinds(store, ids).await?;
     let guarding = GateKind::ALL.into_iter().filter(|kind| kind.guards_promise());
-    let all =
-        guarding.map(|kind| Override { kind, ids: kinds.ids_of(kind), consequence: consequence(kind, resolution) });
+    let all = guarding.map(|kind| {
+        let mut ids = kinds.ids_of(kind);
+        ids.retain(|id| kind != GateKind::LateArrival || !takes_its_place(*id));
+        Override { kind, ids, consequence: consequence(kind, resolution) }
+    });
     Ok(all.filter(|it| !it.ids.is_empty()).collect())
 }
 

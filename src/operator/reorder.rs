@@ -6,168 +6,211 @@
 use std::time::Duration;
 
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
+use sqlx::{Executor as _, PgConnection};
 
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
 
-/// Aggregates per statement.
-const PAGE: usize = 1_000;
+/// A failing successor is in flight for a moment with every try, so a transient obstacle is checked for this long.
+pub(super) const TRANSIENT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A failing successor is in flight for a moment with every try, so such a refusal is checked again.
-const FLIGHT_TIMEOUT: Duration = Duration::from_secs(3);
-const FLIGHT_POLL: Duration = Duration::from_millis(50);
+/// The audit log needs a reason for a move, but none for a retry.
+const DEFAULT_REASON: &str = "a late message was retried";
+
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 /// Why the order of an aggregate is not restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Refusal {
-    #[error("a later message has taken effect, or may have: admit or dismiss the late one")]
-    Applied,
+#[non_exhaustive]
+pub enum OrderObstacle {
+    /// A successor has or had an apply record, or is done.
     #[error(
-        "a later message may have had an effect that has no apply record: look in your data, then admit or \
-         dismiss the late one"
+        "a later message has taken effect, or may have. Add --out-of-order to apply the late one anyway, or skip it"
+    )]
+    Applied,
+    /// A successor may have had an effect without an apply record.
+    #[error(
+        "a later message may have had an effect that has no apply record. Look in your data, then add \
+         --out-of-order to apply the late one anyway, or skip it"
     )]
     Unrecorded,
+    /// The handler keeps no apply records.
     #[error(
-        "its handler keeps no apply records, so a later message may have taken effect: admit or dismiss the late \
-         one. If the handler does call outbox_apply, migrate with --require-apply, and repeat this"
+        "its handler keeps no apply records, so a later message may have taken effect. Add --out-of-order to apply \
+         the late one anyway, or skip it. If the handler does call outbox_apply, migrate with --require-apply, and \
+         repeat this"
     )]
     NoRecords,
-    #[error("a later message is in flight: repeat this, and hold the aggregate first if that happens again")]
-    InFlight,
-    #[error("a handler's transaction is still open: repeat this once it has ended; `outbox status` names it")]
-    OpenTransaction,
+    /// The aggregate has moved between shards, or has a message without a source.
     #[error(
-        "it has moved between shards, or has a message without a source, so the right order is unknown: admit or \
-         dismiss the late one"
+        "it has moved between shards, or has a message without a source, so the right order is unknown. Add \
+         --out-of-order to apply the late one anyway, or skip it"
     )]
     UnknownOrder,
-    #[error("more than 10,000 messages would have to move: admit or dismiss the late one")]
-    TooMany,
-    #[error("this schema has a newer rule against it: use the newer program")]
+    /// A successor has a lease.
+    #[error("a later message is in flight. Repeat this, and hold the aggregate first if that happens again")]
+    InFlight,
+    /// A handler has called `outbox_apply` for the aggregate, and has not ended its transaction.
+    #[error("a handler's transaction is still open. Repeat this once it has ended; `outbox status` names it")]
+    OpenTransaction,
+    /// The aggregate still waits for a predecessor.
+    #[error(
+        "it still waits for a missing message. Bring that back with the command `reconcile --repair`, or end the \
+         wait with the command `stop-waiting`"
+    )]
+    Waiting,
+    /// The login lacks the operator role.
+    #[error("that needs the operator role. Connect with a login that has it, see docs/operations/security.md")]
+    NeedsOperator,
+    /// A newer schema has a rule that this version does not know.
+    #[error("this schema has a newer rule against it. Use the newer program")]
     Unknown,
 }
 
-impl Refusal {
+impl OrderObstacle {
     fn of(code: &str) -> Self {
         match code {
             "applied" => Self::Applied,
             "unrecorded" => Self::Unrecorded,
             "no_records" => Self::NoRecords,
+            "unknown_order" => Self::UnknownOrder,
             "in_flight" => Self::InFlight,
             "open_transaction" => Self::OpenTransaction,
-            "unknown_order" => Self::UnknownOrder,
-            "too_many" => Self::TooMany,
+            "waiting" => Self::Waiting,
             _ => Self::Unknown,
         }
     }
 
-    const fn is_transient(self) -> bool {
+    pub(super) const fn is_transient(self) -> bool {
         matches!(self, Self::InFlight | Self::OpenTransaction)
     }
+
+    /// Whether the late message can only be applied out of order, or skipped.
+    pub(super) const fn is_final(self) -> bool {
+        matches!(self, Self::Applied | Self::Unrecorded | Self::NoRecords | Self::UnknownOrder)
+    }
 }
 
-/// An aggregate that is left as it was.
-#[derive(Debug, Serialize)]
-pub(crate) struct Refused {
-    pub(crate) aggregate_id: String,
-    pub(crate) refusal: Refusal,
+/// A message that is unchanged, because its aggregate has a late message that cannot take its place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "message {id} is unchanged, and the order of its aggregate is not restored: {obstacle}{}",
+    successor.map(|id| format!("; see `outbox show row:{id}`")).unwrap_or_default()
+)]
+#[non_exhaustive]
+pub struct OrderRefused {
+    /// The message that was to be retried or replaced.
+    pub id: MessageId,
+    /// The cause and its remedy.
+    pub obstacle: OrderObstacle,
     /// The later message that is the reason.
-    pub(crate) id: Option<MessageId>,
+    pub successor: Option<MessageId>,
 }
 
-/// An aggregate whose order is restored. Its messages are named by the ids that they had.
-#[derive(Debug, Serialize)]
-pub(crate) struct Reordered {
-    pub(crate) aggregate_id: String,
-    /// The late messages that are no longer gates.
-    pub(crate) admitted: Vec<MessageId>,
-    /// In their new order.
-    pub(crate) moved: Vec<Moved>,
-    /// The moved messages that a handler has been called with.
-    pub(crate) tried: Vec<MessageId>,
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) struct Moved {
-    pub(crate) id: MessageId,
-    /// A dry run has none.
-    pub(crate) new_id: Option<MessageId>,
-}
-
-/// An aggregate that is already in order is in neither list.
-#[derive(Debug, Default, Serialize)]
-pub(crate) struct Report {
-    pub(crate) reordered: Vec<Reordered>,
-    pub(crate) refused: Vec<Refused>,
-}
-
-/// What to do with each aggregate.
+/// What keeps a whole aggregate as it is.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Mode<'a> {
-    DryRun,
-    Audited { by: &'a str, reason: &'a str },
+pub(super) struct Refusal {
+    pub(super) obstacle: OrderObstacle,
+    successor: Option<MessageId>,
 }
 
-/// The aggregates with an unfinished message that arrived late. It reads all unfinished messages.
-pub(crate) async fn late_aggregates(store: &Store) -> Result<Vec<String>, StoreError> {
-    let mut aggregates: Vec<String> = Vec::new();
-    loop {
-        let after = aggregates.last().map_or("", String::as_str);
-        let query = sqlx::query_file_scalar!("src/operator/sql/late_aggregates.sql", after, PAGE as i64);
-        let page = query.fetch_all(store.executor()).await.map_err(failed("list late messages"))?;
-
-        let is_last = page.len() < PAGE;
-        aggregates.extend(page);
-        if is_last {
-            return Ok(aggregates);
-        }
+impl Refusal {
+    pub(super) const fn of(self, id: MessageId) -> OrderRefused {
+        OrderRefused { id, obstacle: self.obstacle, successor: self.successor }
     }
 }
 
-/// Restores the order of each aggregate. After an error, those before it stay reordered.
-pub(crate) async fn reorder(store: &Store, aggregates: Vec<String>, mode: Mode<'_>) -> Result<Report, StoreError> {
-    let mut report = Report::default();
-    for aggregate_id in aggregates {
-        reorder_one(store, aggregate_id, mode, &mut report).await?;
-    }
-
-    let deadline = Instant::now() + FLIGHT_TIMEOUT;
-    while report.refused.iter().any(|it| it.refusal.is_transient()) && Instant::now() < deadline {
-        sleep(FLIGHT_POLL).await;
-        let busy: Vec<_> = report.refused.extract_if(.., |it| it.refusal.is_transient()).collect();
-        for refused in busy {
-            reorder_one(store, refused.aggregate_id, mode, &mut report).await?;
-        }
-    }
-    Ok(report)
+/// An aggregate whose order is restored, or would be. Its messages are named by the ids that they had.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Reordered {
+    /// The aggregate.
+    pub aggregate_id: String,
+    /// Its late messages that are no longer gates, whether or not they were selected.
+    pub admitted: Vec<MessageId>,
+    /// The messages that get new ids, in their new order.
+    pub moved: Vec<Moved>,
+    /// The moved messages that a handler has been called with. Their calls to a provider may have taken effect.
+    pub tried: Vec<MessageId>,
 }
 
-async fn reorder_one(
+/// A message that moves to the end of its aggregate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Moved {
+    /// The id that it had.
+    pub id: MessageId,
+    /// A preview has none.
+    pub new_id: Option<MessageId>,
+}
+
+impl Reordered {
+    /// False if the late message is in its place already, and is a gate for another reason too.
+    pub(crate) const fn changes_anything(&self) -> bool {
+        !self.admitted.is_empty() || !self.moved.is_empty()
+    }
+
+    /// Whether `successor` moves behind the message `id`.
+    pub(super) fn puts_before(&self, id: MessageId, successor: MessageId) -> bool {
+        // What does not move stays before all that does.
+        let place = |id| self.moved.iter().position(|it| it.id == id);
+        place(id) < place(successor)
+    }
+
+    /// The id that this message has now.
+    pub(crate) fn new_id(&self, id: MessageId) -> MessageId {
+        self.moved.iter().find(|it| it.id == id).and_then(|it| it.new_id).unwrap_or(id)
+    }
+}
+
+/// What [`restore`] would do. A transient obstacle does not count, since it may be gone by then.
+pub(super) async fn preview(store: &Store, aggregate_id: &str) -> Result<Result<Reordered, Refusal>, StoreError> {
+    let failed = failed("look for the right order");
+    let mut tx = store.begin().await.map_err(&failed)?;
+    let (reordered, refusal) = call(store, &mut tx, aggregate_id, ("", ""), true).await.map_err(&failed)?;
+    tx.rollback().await.map_err(&failed)?;
+
+    Ok(refusal.filter(|it| !it.obstacle.is_transient()).map_or(Ok(reordered), Err))
+}
+
+/// Restores the order, and locks the aggregate until the transaction ends. That must be read committed: it has to see
+/// what others commit while it waits for their locks.
+pub(super) async fn restore(
     store: &Store,
-    aggregate_id: String,
-    mode: Mode<'_>,
-    report: &mut Report,
-) -> Result<(), StoreError> {
-    let failed = failed("reorder");
-    let (by, reason, is_dry_run) = match mode {
-        Mode::DryRun => ("", "", true),
-        Mode::Audited { by, reason } => (by, reason, false),
+    tx: &mut PgConnection,
+    aggregate_id: &str,
+    by: &str,
+    reason: Option<&str>,
+) -> Result<Result<Reordered, Refusal>, StoreError> {
+    let audit = (by, reason.filter(|reason| !reason.is_empty()).unwrap_or(DEFAULT_REASON));
+    let (reordered, refusal) =
+        call(store, tx, aggregate_id, audit, false).await.map_err(failed("restore the order"))?;
+    Ok(refusal.map_or(Ok(reordered), Err))
+}
+
+async fn call(
+    store: &Store,
+    tx: &mut PgConnection,
+    aggregate_id: &str,
+    (by, reason): (&str, &str),
+    is_dry_run: bool,
+) -> Result<(Reordered, Option<Refusal>), sqlx::Error> {
+    // Any number of messages may have to move, and each takes about a millisecond.
+    tx.execute("SET LOCAL statement_timeout = 0").await?;
+
+    let query = sqlx::query_file!("src/operator/sql/reorder.sql", aggregate_id, by, reason, is_dry_run);
+    let aggregate_id = aggregate_id.to_owned();
+    let row = match query.fetch_one(store.within(tx)).await {
+        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(INSUFFICIENT_PRIVILEGE) => {
+            let nothing = Reordered { aggregate_id, admitted: Vec::new(), moved: Vec::new(), tried: Vec::new() };
+            return Ok((nothing, Some(Refusal { obstacle: OrderObstacle::NeedsOperator, successor: None })));
+        }
+        row => row?,
     };
 
-    // Read committed, whatever the default is: it must see what others commit while it waits for their locks.
-    let mut tx = store.begin().await.map_err(&failed)?;
-    let query = sqlx::query_file!("src/operator/sql/reorder.sql", aggregate_id, by, reason, is_dry_run);
-    let row = query.fetch_one(store.within(&mut tx)).await.map_err(&failed)?;
-    tx.commit().await.map_err(&failed)?;
-
-    if let Some(code) = row.obstacle {
-        report.refused.push(Refused { aggregate_id, refusal: Refusal::of(&code), id: row.obstacle_id });
-    } else if !row.admitted.is_empty() || !row.moved.is_empty() {
-        let mut new_ids = row.new_ids.into_iter();
-        let moved = row.moved.into_iter().map(|id| Moved { id, new_id: new_ids.next() }).collect();
-        report.reordered.push(Reordered { aggregate_id, admitted: row.admitted, moved, tried: row.tried });
-    }
-    Ok(())
+    let refusal = row.obstacle.map(|code| Refusal { obstacle: OrderObstacle::of(&code), successor: row.obstacle_id });
+    let mut new_ids = row.new_ids.into_iter();
+    let moved = row.moved.into_iter().map(|id| Moved { id, new_id: new_ids.next() }).collect();
+    Ok((Reordered { aggregate_id, admitted: row.admitted, moved, tried: row.tried }, refusal))
 }

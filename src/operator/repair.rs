@@ -4,8 +4,8 @@
 //! accept.
 
 use serde_json::json;
+use sqlx::PgConnection;
 
-use super::resolution;
 use super::resolution::NewContents;
 use crate::inspect;
 use crate::message::{MessageId, Status};
@@ -46,11 +46,11 @@ pub(super) async fn placeholders(store: &Store, ids: &[MessageId]) -> Result<Vec
 /// Repairs one blocked head. `audit` is the operator and the reason; without it, this is a dry run.
 pub(super) async fn repair_gate(
     store: &Store,
+    tx: &mut PgConnection,
     (death, status): (&Death, Status),
     contents: NewContents<'_>,
     repair: Repair<'_>,
     audit: Option<(&str, &str)>,
-    applies_again: bool,
 ) -> Result<Repaired, StoreError> {
     let changes = json!({
         "status": status,
@@ -64,13 +64,6 @@ pub(super) async fn repair_gate(
     });
 
     let (by, reason) = audit.unzip();
-    let failed = failed("replace");
-    // Read committed: the order checks must see what was committed before the locks were taken.
-    let mut tx = store.begin().await.map_err(&failed)?;
-    if let Some(by) = by.filter(|_| applies_again) {
-        resolution::apply_again(store, &mut tx, std::slice::from_ref(death), by, reason).await.map_err(&failed)?;
-    }
-
     let row = sqlx::query_file!(
         "src/operator/sql/repair.sql",
         death.id,
@@ -80,16 +73,9 @@ pub(super) async fn repair_gate(
         reason,
         audit.is_none()
     )
-    .fetch_one(store.within(&mut tx))
+    .fetch_one(store.within(tx))
     .await
-    .map_err(&failed)?;
-
-    if audit.is_some() && !row.repaired.is_empty() {
-        sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await.map_err(&failed)?;
-        tx.commit().await.map_err(&failed)?;
-    } else {
-        tx.rollback().await.map_err(&failed)?;
-    }
+    .map_err(failed("replace"))?;
 
     Ok(match (row.problem, row.repaired.split_first()) {
         (Some(problem), _) => Repaired::Rejected(problem),

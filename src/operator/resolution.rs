@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use sqlx::PgConnection;
+use sqlx::{PgConnection, Postgres, Transaction};
 
 use crate::inspect::blocked::{self, Blocked};
 use crate::inspect::show::Row;
@@ -173,26 +173,52 @@ pub(crate) async fn resolve(
     reason: Option<&str>,
     applies_again: bool,
 ) -> Result<Vec<MessageId>, StoreError> {
-    let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
-    let versions: Vec<_> = deaths.iter().map(|death| death.lease_version).collect();
-
-    let failed = failed(match answer {
-        Answer::Retry => "retry",
-        Answer::Replace(_) | Answer::ReplaceContents(_) => "replace",
-        Answer::Skip => "skip",
-    });
+    let failed = failed(step(answer));
 
     // Read committed, whatever the default is: unpark_next.sql must see what was parked before skip.sql had its locks.
     let mut tx = store.begin().await.map_err(&failed)?;
     if applies_again {
         apply_again(store, &mut tx, deaths, by, reason).await.map_err(&failed)?;
     }
+    let answered = write(store, &mut tx, deaths, status, answer, by, reason).await?;
+
+    commit(store, tx).await.map_err(&failed)?;
+    Ok(answered)
+}
+
+const fn step(answer: Answer<'_>) -> &'static str {
+    match answer {
+        Answer::Retry => "retry",
+        Answer::Replace(_) | Answer::ReplaceContents(_) => "replace",
+        Answer::Skip => "skip",
+    }
+}
+
+/// Commits an action, and wakes the dispatchers.
+pub(super) async fn commit(store: &Store, mut tx: Transaction<'_, Postgres>) -> Result<(), sqlx::Error> {
+    sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await?;
+    tx.commit().await
+}
+
+/// As [`resolve`], in the caller's transaction.
+pub(super) async fn write(
+    store: &Store,
+    tx: &mut PgConnection,
+    deaths: &[Death],
+    status: Status,
+    answer: Answer<'_>,
+    by: &str,
+    reason: Option<&str>,
+) -> Result<Vec<MessageId>, StoreError> {
+    let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
+    let versions: Vec<_> = deaths.iter().map(|death| death.lease_version).collect();
+    let failed = failed(step(answer));
 
     let status = status.as_str();
     let answered = match answer {
         Answer::Retry => {
             let retry = sqlx::query_file_scalar!("src/operator/sql/retry.sql", &ids, &versions, by, reason, status);
-            retry.fetch_all(store.within(&mut tx)).await
+            retry.fetch_all(store.within(tx)).await
         }
         Answer::Replace(_) | Answer::ReplaceContents(_) => {
             let NewContents { payload, headers, without_headers } = answer.new_contents().unwrap_or_default();
@@ -207,11 +233,11 @@ pub(crate) async fn resolve(
                 without_headers,
                 status
             );
-            replace.fetch_all(store.within(&mut tx)).await
+            replace.fetch_all(store.within(tx)).await
         }
         Answer::Skip => {
             let skip = sqlx::query_file_scalar!("src/operator/sql/skip.sql", &ids, &versions, by, reason, status);
-            skip.fetch_all(store.within(&mut tx)).await
+            skip.fetch_all(store.within(tx)).await
         }
     };
 
@@ -219,14 +245,10 @@ pub(crate) async fn resolve(
     answered.sort_unstable();
 
     if answer == Answer::Skip {
-        let unpark = sqlx::query_file_scalar!("src/operator/sql/unpark_next.sql", &answered)
-            .fetch_all(store.within(&mut tx))
-            .await;
+        let unpark =
+            sqlx::query_file_scalar!("src/operator/sql/unpark_next.sql", &answered).fetch_all(store.within(tx)).await;
         unpark.map_err(&failed)?;
     }
-
-    sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await.map_err(&failed)?;
-    tx.commit().await.map_err(&failed)?;
     Ok(answered)
 }
 

@@ -61,15 +61,18 @@ pub enum Delay {
     Unclaimed,
 }
 
-/// Polls until the message is done or dead, or the timeout expires.
+/// Polls until the message is done or dead, or the timeout expires. It follows a message that a late one moves.
 ///
 /// # Errors
 /// The message does not exist, or the database failed.
-pub async fn wait_until_sent(store: &Store, id: MessageId, timeout: Duration) -> Result<Waited, OperatorError> {
+pub async fn wait_until_sent(store: &Store, mut id: MessageId, timeout: Duration) -> Result<Waited, OperatorError> {
     let started = Instant::now();
 
     let row = loop {
-        let row = inspect::show(store, id).await?.ok_or(AnswerError::Unknown(id))?;
+        let Some(row) = inspect::show(store, id).await? else {
+            id = Some(inbox::current_id(store, id).await?).filter(|new| *new != id).ok_or(AnswerError::Unknown(id))?;
+            continue;
+        };
         if matches!(row.status, Status::Done | Status::Dead) || started.elapsed() >= timeout {
             break row;
         }

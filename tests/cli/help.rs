@@ -23,6 +23,7 @@ fn the_help_of_every_subcommand_is_as_recorded() {
         "retry",
         "replace",
         "skip",
+        "stop-waiting",
         "hold",
         "unhold",
         "holds",
@@ -108,7 +109,7 @@ fn a_command_line_that_is_not_understood_is_bad_usage() {
     insta::assert_snapshot!(
         [refused(&[]), refused(&["stauts"]), refused(&["status", "--jsno"]), refused(&["skip", "7", "--json"])].join("\n"),
         @r#"
-    stderr: outbox: 'outbox' requires a subcommand [subcommands: dev, migrate, adopt, check, run, receive, enqueue, status, console, blocked, gates, show, history, retry, replace, skip, unskip, reorder, hold, unhold, holds, audit, verify, reconcile, resend, acknowledge, restore, move, repartition, purge, erase, recover, source, consumer, help]; see `outbox --help`
+    stderr: outbox: 'outbox' requires a subcommand [subcommands: dev, migrate, adopt, check, run, receive, enqueue, status, console, blocked, gates, show, history, retry, replace, skip, unskip, stop-waiting, hold, unhold, holds, audit, verify, reconcile, resend, acknowledge, restore, move, repartition, purge, erase, recover, source, consumer, help]; see `outbox --help`
     exit 2
     stderr: outbox: unrecognized subcommand 'stauts'; some similar subcommands exist: 'audit', 'status'; see `outbox --help`
     exit 2

@@ -1,35 +1,79 @@
-//! Who may run `outbox reorder`. Its behaviour is tested in `tests/inbox/reorder.rs`.
+//! Who may restore the order or end a wait. Their behaviour is tested in `tests/inbox`.
 
 use test_support::Postgres;
 use test_support::program::Outbox;
 
 use crate::logins::Logins;
 
-const REORDER: [&str; 4] = ["reorder", "--schema=ledger", "--reason=repaired", "--yes"];
+const RETRY: [&str; 4] = ["retry", "shop/1", "--schema=ledger", "--yes"];
+const STOP_WAITING: [&str; 5] = ["stop-waiting", "a", "--schema=ledger", "--reason=gone", "--yes"];
 
-/// Message 1 has arrived in the inbox `ledger` after 2.
-async fn with_a_late_message() -> Logins {
+/// Stores a message of the aggregate `a` in the inbox `ledger`.
+async fn store(logins: &Logins, id: i64) {
+    let store = format!(
+        "SELECT ledger.outbox_store('{{shop}}', '{{{id}}}', '{{{id}}}', '{{order}}', '{{a}}', '{{Paid}}', '{{{id}}}',
+                                    ARRAY['{{}}']::jsonb[])"
+    );
+    logins.execute(&store).await;
+}
+
+async fn with_an_inbox() -> Logins {
     let logins = Logins::on(Postgres::Latest).await;
     let migrate = ["migrate", "--inbox", "--schema=ledger", "--require-apply", "--roles", logins.prefix()];
     let migrated = Outbox::on(logins.database()).run(&migrate);
     assert_eq!(migrated.code, 0, "{migrated}");
+    logins
+}
 
-    let store = "SELECT ledger.outbox_store('{shop,shop}', '{2,1}', '{2,1}', '{order,order}', '{a,a}',
-                                            '{Shipped,Placed}', '{2,1}', ARRAY['{}', '{}']::jsonb[])";
-    logins.execute(store).await;
+/// Message 1 has arrived after 2 was tried.
+async fn with_a_late_message() -> Logins {
+    let logins = with_an_inbox().await;
+    store(&logins, 2).await;
+    logins.execute("UPDATE ledger.outbox SET first_tried_at = now()").await;
+    store(&logins, 1).await;
+    logins
+}
+
+/// Message 2 waits for 1.
+async fn with_a_wait() -> Logins {
+    let logins = with_an_inbox().await;
+    store(&logins, 2).await;
+    let wait = "SET search_path = ledger;
+                INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state) VALUES ('a', 'shop', 1, 'awaited');
+                SELECT outbox_begin_wait('a', 'shop', 1)";
+    logins.execute(wait).await;
     logins
 }
 
 #[tokio::test]
 async fn an_operator_can_restore_the_order() {
-    let ran = with_a_late_message().await.run("operator", &REORDER);
+    let ran = with_a_late_message().await.run("operator", &RETRY);
 
-    assert!(ran.code == 0 && ran.stdout.starts_with("reordered: 1 aggregate"), "{ran}");
+    assert!(ran.code == 0 && ran.stdout.contains("\nreordered: 1 aggregate\n"), "{ran}");
 }
 
 #[tokio::test]
-async fn a_responder_cannot() {
-    let ran = with_a_late_message().await.run("responder", &REORDER);
+async fn a_responder_admits_no_late_message() {
+    let logins = with_a_late_message().await;
+    let bulk = ["retry", "--aggregate=a", "--include-blocked", "--schema=ledger", "--yes"];
+
+    for command in [&RETRY[..], &[&RETRY[..], &["--out-of-order"]].concat(), &bulk] {
+        let ran = logins.run("responder", command);
+
+        assert!(ran.code == 1 && ran.to_string().contains("that needs the operator role"), "{ran}");
+    }
+}
+
+#[tokio::test]
+async fn an_operator_can_end_a_wait() {
+    let ran = with_a_wait().await.run("operator", &STOP_WAITING);
+
+    assert_eq!((ran.code, ran.stdout.as_str()), (0, "stopped waiting: 1 aggregate\n  a lacks shop/1\n"), "{ran}");
+}
+
+#[tokio::test]
+async fn a_responder_cannot_end_a_wait() {
+    let ran = with_a_wait().await.run("responder", &STOP_WAITING);
 
     assert!(ran.code != 0 && ran.stderr.contains("permission denied"), "{ran}");
 }

@@ -171,6 +171,7 @@ pub(crate) async fn actions(store: &Store) -> Vec<Form> {
         form(&format!("/message/resolve?{seen}")).with("action", "retry"),
         form(&format!("/message/resolve?{seen}")).with("action", "skip"),
         form(&format!("/message/replace?{seen}")).with("payload", "{}").with("headers", "{}"),
+        form("/stop-waiting?outbox=default&id=order-1"),
         form("/hold?outbox=default&kind=aggregate&name=order-1"),
         form("/unhold?outbox=default&kind=aggregate&name=order-1&since=1"),
         form(&cause("default").replace("/causes", "/bulk")).with("action", "skip").with("rate", "100"),

@@ -46,7 +46,9 @@ async fn a_run_of_late_arrivals_is_resolved_at_once() {
     let cause = href("/causes", &[("outbox", "billing"), ("fingerprint", &Fingerprint::of(&error).key())]);
     let page = it.client.until(&cause, "Review").await;
     page.has("Resolve all 3").has("out of order");
-    it.client.complete(&page.form("/bulk").with("action", "retry").because("checked"), 3).await;
+    it.client
+        .complete(&page.form("/bulk").with("action", "retry").with("out_of_order", "true").because("checked"), 3)
+        .await;
     assert_eq!(dead(&inbox).await, [0; 0]);
 }
 

@@ -16,6 +16,7 @@ mod logins;
 mod lookup;
 mod losses;
 mod messages;
+mod order;
 mod outages;
 mod overview;
 mod page;

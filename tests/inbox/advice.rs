@@ -38,7 +38,7 @@ fn follow_all_advice(inbox: &Inbox) -> Vec<String> {
         }
         let ran = Outbox::on(&inbox.database).run(&words);
         // These late messages are behind one that was applied.
-        let is_refused = words.contains(&"reorder");
+        let is_refused = words.contains(&"retry") && ran.stderr.contains("Add --out-of-order");
         assert_eq!(ran.code, i32::from(is_refused), "{command}: {ran}");
         for found in suggested(&ran.stdout) {
             if !commands.contains(&found) {
@@ -187,8 +187,8 @@ async fn a_dry_run_names_what_each_action_overrides() {
 #[tokio::test]
 async fn a_dry_run_of_one_message_names_its_override() {
     let (inbox, id) = gated_as("LateArrival").await;
-    let command = format!("retry row:{id} --dry-run");
-    assert_has(&inbox.ok(&command), "1 LateArrival gate. A retry applies the message out of order");
+    let command = format!("retry row:{id} --out-of-order --dry-run");
+    assert_has(&inbox.ok(&command), &format!("1 LateArrival gate. {}", guidance("LateArrival", "retry")));
     assert_eq!(inbox.run(&format!("{command} --json")).json()["overrides"][0]["kind"], "LateArrival");
 }
 
@@ -204,18 +204,18 @@ async fn the_confirmation_names_the_override() {
 async fn the_confirmation_counts_the_gates_behind_a_head() {
     let inbox = after_another(ours("a", 3), ours("a", 1)).await;
     inbox.receive(&[ours("a", 2)]).await;
-    let ran = inbox.run("retry --aggregate=a --include-blocked");
+    let ran = inbox.run("retry --aggregate=a --include-blocked --out-of-order");
     assert_has(&ran.stderr, "2 dead messages, including any behind a head");
     assert_has(&ran.stderr, "2 LateArrival gates");
 }
 
 #[tokio::test]
 async fn a_script_overrides_with_a_warning() {
-    for command in ["retry --aggregate=a --yes", "retry shop/1"] {
+    for command in ["retry --aggregate=a --out-of-order --yes", "retry shop/1 --out-of-order"] {
         let (inbox, _) = gated_as("LateArrival").await;
         let ran = inbox.run(command);
         assert_eq!(ran.code, 0, "{ran}");
-        assert_has(&ran.stderr, "1 LateArrival gate. A retry applies the message out of order");
+        assert_has(&ran.stderr, &format!("1 LateArrival gate. {}", guidance("LateArrival", "retry")));
         assert_eq!(inbox.each("status").await, ["done", "pending"]);
     }
 }
@@ -246,7 +246,7 @@ async fn an_error_cannot_pass_for_a_kind() {
 #[tokio::test]
 async fn an_admitted_message_that_fails_is_an_ordinary_gate() {
     let (inbox, id) = gated_as("LateArrival").await;
-    inbox.ok(&format!("retry row:{id}"));
+    inbox.ok(&format!("retry row:{id} --out-of-order"));
     die(&inbox.store, "the account is closed").await;
     assert_eq!(kind_of_first_gate(&inbox), "Failed");
 }
@@ -269,6 +269,6 @@ async fn a_gate_of_a_released_schema_keeps_its_kind() {
 async fn a_late_placeholder_has_both_kinds() {
     let inbox = after_another(ours("a", 2), oversized(ours("a", 1))).await;
     assert_has(&inbox.run("retry shop/1"), "it needs `outbox --schema=ledger replace`");
-    let replaced = inbox.run_with("replace shop/1 --payload-file=- --reason=x --dry-run", "1");
+    let replaced = inbox.run_with("replace shop/1 --payload-file=- --reason=x --out-of-order --dry-run", "1");
     assert_has(&replaced, &guidance("LateArrival", "replace"));
 }

@@ -8,7 +8,7 @@ use crate::fixture::{DUPLICATE, Inbox, assert_has, ours, with};
 /// `shop/2` is done, `shop/1` is a gate, and `shop/3` waits.
 async fn gated() -> Inbox {
     let inbox = Inbox::new().await;
-    inbox.receive(&[ours("a", 2), ours("a", 1), ours("a", 3)]).await;
+    inbox.receive_after_tries(&[ours("a", 2), ours("a", 1), ours("a", 3)]).await;
     assert_eq!(delivered(&inbox), [2]);
     inbox
 }
@@ -30,14 +30,14 @@ async fn listings_show_the_producers_id() {
 #[tokio::test]
 async fn suggested_commands_name_the_schema() {
     let inbox = gated().await;
-    assert_has(&inbox.ok("gates"), "`outbox --schema=ledger show row:102`");
+    assert_has(&inbox.ok("gates"), "`outbox --schema=ledger show row:103`");
     assert_has(&inbox.run("retry shop/2"), "`outbox --schema=ledger show 101`");
 }
 
 #[tokio::test]
 async fn retry_admits_a_late_message() {
     let inbox = gated().await;
-    inbox.ok("retry shop/1 --reason=commutes");
+    inbox.ok("retry shop/1 --out-of-order --reason=commutes");
     assert_eq!(delivered(&inbox), [1, 3]);
     assert_has(&inbox.ok("audit"), "commutes");
 }
@@ -72,11 +72,11 @@ async fn an_overlong_type_hides_no_other_missing_route() {
 #[tokio::test]
 async fn an_ambiguous_id_is_rejected() {
     let inbox = gated().await;
-    inbox.receive(&[ours("b", 102), ours("c", 1)]).await;
-    assert_has(&inbox.run("skip 102 --reason=x"), "write shop/102 for that message, or row:102");
-    assert_has(&inbox.run("skip shop/1 --reason=x"), "choose one of row:102");
+    inbox.receive(&[ours("b", 103), ours("c", 1)]).await;
+    assert_has(&inbox.run("skip 103 --reason=x"), "write shop/103 for that message, or row:103");
+    assert_has(&inbox.run("skip shop/1 --reason=x"), "choose one of row:103");
     assert_has(&inbox.run("skip bank/1 --reason=x"), "no such message");
-    inbox.ok("skip row:102 --reason=x");
+    inbox.ok("skip row:103 --reason=x");
 }
 
 #[tokio::test]
@@ -90,7 +90,7 @@ async fn replace_keeps_the_identity() {
         ("--remove-header=outbox:id", "", "/payload", json!(1)),
     ] {
         let inbox = gated().await;
-        assert_has(&inbox.run_with(&format!("replace shop/1 --reason=x {options}"), input), "exit 0");
+        assert_has(&inbox.run_with(&format!("replace shop/1 --out-of-order --reason=x {options}"), input), "exit 0");
         let line = &inbox.dispatch()[0];
         assert!(line.pointer(pointer) == Some(&expected), "{options}");
         assert_eq!([&line["headers"]["outbox:source"], &line["headers"]["outbox:id"]], ["shop", "1"]);

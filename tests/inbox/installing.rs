@@ -77,7 +77,9 @@ async fn each_role_can_do_only_its_work() {
     let roles: Vec<String> =
         serde_json::from_value(inbox.run(&format!("migrate --inbox --json --roles={prefix}")).json()["roles"].take())
             .unwrap();
-    let store = format!("SELECT outbox_receive('{}')", json!([ours("a", 2), ours("a", 1)]));
+    inbox.receive(&[ours("a", 2)]).await;
+    inbox.try_heads().await;
+    let store = format!("SELECT outbox_receive('{}')", json!([ours("a", 1)]));
     for (sql, expected) in [
         (store.as_str(), "receiver"),
         ("SELECT outbox_apply('in-101')", "handler"),
@@ -95,7 +97,10 @@ async fn each_role_can_do_only_its_work() {
     for (role, commands) in [
         ("dispatcher", "run --drain --to=stdout,verify"),
         ("reader", "gates,show shop/1,history a,verify"),
-        ("operator", "replace shop/1 --remove-header=outbox:id --reason=x,erase shop/2 --reason=x --yes"),
+        (
+            "operator",
+            "replace shop/1 --remove-header=outbox:id --out-of-order --reason=x,erase shop/2 --reason=x --yes",
+        ),
         ("housekeeper", "purge --older-than=0s"),
         ("handler", "check"),
         ("receiver", "check"),

@@ -43,6 +43,7 @@ mod replays;
 mod required;
 mod sharing;
 mod sourceless;
+mod stop_waiting;
 mod stopping;
 mod system;
 mod testing;

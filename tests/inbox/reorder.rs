@@ -1,5 +1,6 @@
-//! `outbox reorder`: a late message is applied before the successors that wait for it. P10
+//! A retry has a late message applied before the successors that were tried in vain. P10
 
+use ordered_outbox::operator::{Action, OperatorError, OrderObstacle};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Executor as _};
 use test_support::program::{Outbox, Ran};
@@ -9,9 +10,10 @@ use crate::fixture::service::{INVOICE, Service};
 use crate::fixture::{DUPLICATE, Inbox, apply, assert_has, of, ours, receive, redriven, with};
 use crate::handler::{Act, Ledger};
 
-const REORDER: &str = "reorder --reason=repaired --by=ann --yes";
+const REORDER: &str = "retry shop/1 --reason=repaired --by=ann --yes";
+const RETRY_ALL: &str = "retry --aggregate-type=order --include-blocked --yes";
 
-/// An inbox that requires records, and has received these messages of the aggregate `a` in one batch.
+/// An inbox that requires records, and has received these messages of the aggregate `a`. The first was tried.
 async fn having(ids: &[i64]) -> Inbox {
     having_records(&ids.iter().map(|id| ours("a", *id)).collect::<Vec<_>>()).await
 }
@@ -19,7 +21,7 @@ async fn having(ids: &[i64]) -> Inbox {
 async fn having_records(records: &[Value]) -> Inbox {
     let inbox = Inbox::new().await;
     inbox.ok("migrate --inbox --require-apply");
-    inbox.receive(records).await;
+    inbox.receive_after_tries(records).await;
     inbox
 }
 
@@ -54,9 +56,26 @@ async fn finish(inbox: &Inbox, id: &str) {
 /// Asserts that the only late aggregate is refused for this reason, and that nothing changes.
 async fn assert_refused(inbox: &Inbox, refusal: &str) {
     let before = inbox.each("outbox").await;
-    let ran = inbox.run(&format!("{REORDER} --json"));
+
+    let ran = inbox.run(&format!("{RETRY_ALL} --json"));
+
     assert_eq!((ran.code, &ran.json()["refused"][0]["refusal"]), (1, &json!(refusal)), "{ran}");
+    assert_has(&inbox.run(REORDER).stderr, "the order of its aggregate is not restored");
     assert_eq!(inbox.each("outbox").await, before);
+}
+
+/// Message 2 was applied, and 1 has then arrived.
+async fn with_applied_successor(late: Value) -> Inbox {
+    let inbox = having(&[2]).await;
+    inbox.apply("in-101").await.unwrap();
+    finish(&inbox, "101").await;
+    inbox.receive(&[late]).await;
+    inbox
+}
+
+/// Makes the late message pending where it is, as a retry did up to 0.9.0.
+async fn admit_in_place(inbox: &Inbox) {
+    inbox.sql("UPDATE outbox SET status = 'pending', died_at = NULL WHERE error_code = 'LateArrival'").await;
 }
 
 /// Message 2 has died for lack of 1, which has then arrived.
@@ -102,7 +121,7 @@ async fn the_command_that_a_repair_prints_has_every_order_applied_once_and_in_or
     .await;
 
     let repaired = reconcile(&ledger.inbox, "--repair --reason=purged --yes");
-    let printed = repaired.stdout.split('`').find(|part| part.contains(" reorder ")).unwrap();
+    let printed = repaired.stdout.split('`').find(|part| part.contains(" retry ")).unwrap();
     let words: Vec<_> = printed.split(' ').skip_while(|word| *word != "outbox").skip(1).chain(["--yes"]).collect();
     // A successor that is in flight at every look is refused, and the remedy is to repeat the command.
     eventually(printed, || async { Outbox::on(&ledger.inbox.database).run(&words).code == 0 }).await;
@@ -128,7 +147,7 @@ async fn a_successor_keeps_its_idempotency_key() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_order_is_restored_after_both_were_retried_in_vain() {
     let ledger = ledger_with_dead_successor().await;
-    ledger.inbox.ok("retry shop/1");
+    admit_in_place(&ledger.inbox).await;
     ledger.inbox.ok("retry shop/2");
     ledger.reaches(&["dead", "pending"]).await;
 
@@ -160,16 +179,16 @@ async fn a_retry_after_the_move_changes_the_key_as_any_retry_does() {
 async fn a_second_move_keeps_the_first_key() {
     let ledger = Ledger::start(Inbox::new().await, true, &[]).await;
     ledger.inbox.ok("hold a --in-advance --reason=test");
-    ledger.receive("a", &[3, 2]).await;
-    ledger.inbox.ok(REORDER);
-    ledger.receive("a", &[1]).await;
+    ledger.inbox.receive_after_tries(&[ours("a", 3), ours("a", 2)]).await;
+    ledger.inbox.ok("retry shop/2 --yes");
+    ledger.inbox.receive_after_tries(&[ours("a", 1)]).await;
     ledger.inbox.ok(REORDER);
 
     ledger.inbox.ok("unhold a");
 
     ledger.reaches(&["done"; 3]).await;
     assert_eq!(ledger.entries().await, [1, 2, 3]);
-    assert_eq!([ledger.keys_of(2), ledger.keys_of(3)], [["in-102"], ["in-101"]]);
+    assert_eq!([ledger.keys_of(2), ledger.keys_of(3)], [["in-103"], ["in-101"]]);
 }
 
 #[tokio::test]
@@ -177,7 +196,7 @@ async fn several_late_messages_get_their_producers_order() {
     for (postgres, _) in Postgres::all() {
         let inbox = Inbox::on(postgres).await;
         inbox.ok("migrate --inbox --require-apply");
-        inbox.receive(&[1, 4, 6, 3, 7, 2, 5].map(|id| ours("a", id))).await;
+        inbox.receive_after_tries(&[7, 4, 6, 3, 1, 2, 5].map(|id| ours("a", id))).await;
 
         inbox.ok(REORDER);
 
@@ -219,7 +238,7 @@ async fn a_skipped_successor_is_no_obstacle() {
 #[tokio::test]
 async fn a_late_message_that_was_parked_after_a_retry_is_due_again() {
     let inbox = having(&[2, 1]).await;
-    inbox.ok("retry shop/1");
+    admit_in_place(&inbox).await;
     inbox.sql("UPDATE outbox SET parked = true WHERE id = (SELECT max(id) FROM outbox)").await;
 
     inbox.ok(REORDER);
@@ -274,7 +293,7 @@ async fn it_refuses_if_a_successor_was_applied_as_a_copy() {
 async fn it_refuses_if_the_handler_keeps_no_records() {
     let inbox = Inbox::new().await;
     inbox.ok("migrate --inbox --require-apply=false");
-    inbox.receive(&[ours("a", 2), ours("a", 1)]).await;
+    inbox.receive_after_tries(&[ours("a", 2), ours("a", 1)]).await;
     assert_refused(&inbox, "no_records").await;
 }
 
@@ -304,10 +323,13 @@ async fn a_refused_aggregate_does_not_stop_the_others() {
     let inbox = having_records(&[ours("a", 2), ours("a", 1), ours("b", 4), ours("b", 3)]).await;
     inbox.apply("in-101").await.unwrap();
 
-    let ran = inbox.run(REORDER);
+    let ran = inbox.run(RETRY_ALL);
 
     assert_eq!(ran.code, 1, "{ran}");
-    assert_has(&ran.stdout, "a: a later message has taken effect");
+    assert_has(
+        &ran.stdout,
+        "message 103 is unchanged, and the order of its aggregate is not restored: a later message has taken effect",
+    );
     assert_eq!(order(&inbox).await, ["2 pending", "1 dead", "3 pending", "4 pending"]);
 }
 
@@ -315,14 +337,29 @@ async fn a_refused_aggregate_does_not_stop_the_others() {
 async fn it_names_the_tried_successors_and_asks_first() {
     let inbox = having(&[2, 3, 1]).await;
     fail(&inbox, "101", "HTTP 422").await;
-    let tried = "already tried, and to be tried again: 1 message (101)";
+    let before = inbox.each("outbox").await;
+    let tried = "to be tried again with the same idempotency key: 1 message (101). If such a try called a provider, \
+                 that call may have taken effect before the late message";
 
-    let unconfirmed = inbox.run("reorder --reason=repaired");
+    for retry in ["retry shop/1", "retry --aggregate=a --include-blocked"] {
+        let unconfirmed = inbox.run(retry);
 
-    assert_eq!(unconfirmed.code, 2, "{unconfirmed}");
-    assert_has(&unconfirmed.stderr, tried);
-    assert_has(&inbox.ok("reorder --dry-run"), tried);
-    assert_eq!(order(&inbox).await, ["2 dead", "3 pending", "1 dead"]);
+        assert_eq!(unconfirmed.code, 2, "{unconfirmed}");
+        assert_has(&unconfirmed.stderr, tried);
+        assert_has(&inbox.ok(&format!("{retry} --dry-run")), tried);
+    }
+    assert_eq!(inbox.each("outbox").await, before);
+}
+
+#[tokio::test]
+async fn its_json_has_the_new_ids_and_no_override() {
+    let inbox = having(&[2, 1]).await;
+
+    let document = inbox.run(&format!("{REORDER} --json")).json();
+
+    let moved = json!([{ "id": 101, "new_id": 105 }]);
+    let reordered = json!([{ "aggregate_id": "a", "admitted": [103], "moved": moved, "tried": [101] }]);
+    assert_eq!(document, json!({ "id": 103, "status": "pending", "reordered": reordered }));
 }
 
 #[tokio::test]
@@ -331,19 +368,154 @@ async fn a_second_run_changes_nothing() {
     inbox.ok(REORDER);
     let before = inbox.each("outbox").await;
 
-    assert_has(&inbox.ok(&format!("{REORDER} --aggregate=a")), "nothing was reordered");
+    assert_has(&inbox.run(REORDER).stderr, "message 103 is pending");
     assert_eq!(inbox.each("outbox").await, before);
+}
+
+#[tokio::test]
+async fn a_bulk_retry_moves_a_dead_successor_before_it_retries_that() {
+    let inbox = having(&[2, 1]).await;
+    fail(&inbox, "101", "HTTP 422").await;
+
+    let document = inbox.run(&format!("{RETRY_ALL} --json")).json();
+
+    assert_eq!((&document["answered"], &document["changed"]), (&json!([101, 103]), &json!([])));
+    assert_eq!(order(&inbox).await, ["1 pending", "2 pending"]);
+}
+
+#[tokio::test]
+async fn a_bulk_retry_leaves_a_dead_successor_that_cannot_move() {
+    let inbox = having(&[2, 1]).await;
+    fail(&inbox, "101", "TransactionEnded: it was rolled back").await;
+    assert_refused(&inbox, "unrecorded").await;
+}
+
+#[tokio::test]
+async fn a_bulk_retry_of_heads_names_the_option_for_late_messages() {
+    let inbox = having(&[2, 1]).await;
+    assert_has(&inbox.run("retry --aggregate=a --yes").stderr, "add --include-blocked");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_follows_a_late_message_that_moves() {
+    let ledger = Ledger::start(Inbox::new().await, true, &[]).await;
+    ledger.always(Some(Act::BookAfterPrevious(422)));
+    ledger.receive("a", &[3]).await;
+    ledger.reaches(&["dead"]).await;
+    ledger.receive("a", &[2, 1]).await;
+
+    assert_has(&ledger.inbox.ok("retry shop/2 --yes --wait"), "is retried and sent");
+}
+
+#[tokio::test]
+async fn only_the_option_admits_a_message_out_of_order() {
+    for command in ["retry shop/1", "retry --aggregate=a --yes", "replace shop/1 --set-event-type=Placed --reason=x"] {
+        let inbox = with_applied_successor(ours("a", 1)).await;
+
+        let refused = inbox.run(command);
+        assert_eq!(refused.code, 1, "{refused}");
+        assert_has(&refused, "Add --out-of-order");
+        assert_eq!(order(&inbox).await, ["2 done", "1 dead"]);
+
+        inbox.ok(&format!("{command} --out-of-order"));
+        assert_eq!(order(&inbox).await, ["2 done", "1 pending"]);
+    }
+}
+
+#[tokio::test]
+async fn the_option_still_restores_the_order_where_that_is_possible() {
+    let inbox = having(&[2, 1]).await;
+
+    inbox.ok(&format!("{REORDER} --out-of-order"));
+
+    assert_eq!(order(&inbox).await, ["1 pending", "2 pending"]);
+}
+
+#[tokio::test]
+async fn the_option_does_not_pass_a_successor_in_flight() {
+    let inbox = having(&[2, 1]).await;
+    inbox.sql("UPDATE outbox SET status = 'processing', lease_owner = 'd', lease_until = now() WHERE id = 101").await;
+
+    assert_has(&inbox.run(&format!("{REORDER} --out-of-order")).stderr, "a later message is in flight");
+    assert_eq!(order(&inbox).await, ["2 processing", "1 dead"]);
+}
+
+#[tokio::test]
+async fn a_replacement_takes_the_place_of_the_late_message() {
+    let inbox = having(&[3, 2, 1]).await;
+
+    let ran = inbox.run_with("replace shop/2 --payload-file=- --reason=wrong --yes", "20");
+
+    assert_eq!(ran.code, 0, "{ran}");
+    assert_eq!(order(&inbox).await, ["1 pending", "20 pending", "3 pending"]);
+}
+
+#[tokio::test]
+async fn a_bulk_replacement_restores_the_order() {
+    let inbox = having(&[3, 2, 1]).await;
+
+    inbox.ok("replace --aggregate=a --include-blocked --set-event-type=Placed --reason=wrong --yes");
+
+    assert_eq!(inbox.each("payload #>> '{}', ' ', event_type").await, ["1 Placed", "2 Placed", "3 Paid"]);
+}
+
+#[tokio::test]
+async fn a_late_placeholder_is_replaced_in_its_place() {
+    let inbox = having_records(&[ours("a", 2), with(ours("a", 1), "/body", "\u{1}".repeat(1 << 20))]).await;
+
+    let ran = inbox.run_with("replace shop/1 --payload-file=- --reason=large --yes", "1");
+
+    assert_eq!(ran.code, 0, "{ran}");
+    assert_eq!(order(&inbox).await, ["1 pending", "2 pending"]);
+}
+
+#[tokio::test]
+async fn a_late_gate_of_a_second_kind_is_retried_in_its_place() {
+    let inbox = having_records(&[ours("a", 2), with(ours("a", 1), "/body", "a\0b")]).await;
+
+    let document = inbox.run(&format!("{REORDER} --json")).json();
+
+    assert_eq!(document["overrides"], Value::Null);
+    assert_eq!(inbox.each("headers ->> 'outbox:id', ' ', status").await, ["1 pending", "2 pending"]);
+}
+
+#[tokio::test]
+async fn a_late_gate_of_a_second_kind_needs_the_option_too() {
+    let inbox = with_applied_successor(with(ours("a", 1), "/body", "a\0b")).await;
+    assert_refused(&inbox, "applied").await;
+}
+
+#[tokio::test]
+async fn the_library_restores_the_order() {
+    let inbox = having(&[2, 1]).await;
+
+    let applied = Action::retry("ann", None).apply(&inbox.store, 103).await.unwrap();
+
+    assert_eq!(applied.reordered.unwrap().tried, [101]);
+    assert_eq!(order(&inbox).await, ["1 pending", "2 pending"]);
+}
+
+#[tokio::test]
+async fn the_library_admits_out_of_order_only_if_it_is_told_to() {
+    let inbox = with_applied_successor(ours("a", 1)).await;
+    let retry = Action::retry("ann", None);
+
+    let refused = retry.apply(&inbox.store, 103).await.unwrap_err();
+    assert!(matches!(refused, OperatorError::Late(it) if it.obstacle == OrderObstacle::Applied), "{refused}");
+
+    retry.allowing_out_of_order().apply(&inbox.store, 103).await.unwrap();
+    assert_eq!(order(&inbox).await, ["2 done", "1 pending"]);
 }
 
 #[tokio::test]
 async fn a_request_from_before_the_move_cannot_pass_the_late_message() {
     let inbox = Inbox::new().await;
     inbox.ok("migrate --inbox --require-apply=false");
-    inbox.receive(&[ours("a", 2), ours("a", 1), ours("b", 3)]).await;
-    inbox.apply("in-103").await.unwrap();
+    inbox.receive_after_tries(&[ours("a", 2), ours("a", 1), ours("b", 3)]).await;
+    inbox.apply("in-105").await.unwrap();
     inbox.ok(REORDER);
 
-    assert_has(&inbox.apply("in-101").await.unwrap_err(), "is behind message 102");
+    assert_has(&inbox.apply("in-101").await.unwrap_err(), "is behind message 103");
 }
 
 #[tokio::test]
@@ -361,7 +533,7 @@ async fn a_handler_with_a_snapshot_from_before_the_move_applies_nothing() {
 async fn the_kept_key_and_that_of_the_new_id_apply_it_once() {
     let inbox = having(&[2, 1]).await;
     inbox.ok(REORDER);
-    inbox.apply("in-102").await.unwrap();
+    inbox.apply("in-103").await.unwrap();
     let new_key = format!("in-{}", row_ids(&inbox).await[1]);
 
     assert_eq!([inbox.apply(&new_key).await, inbox.apply("in-101").await], [Ok(true), Ok(false)]);
@@ -414,8 +586,8 @@ async fn a_replay_of_a_moved_message_is_dropped() {
     ledger.inbox.ok("migrate --inbox --require-apply");
     billing.handle_orders(&[1, 2], INVOICE).await;
     let invoices = billing.records().await;
-    ledger.inbox.receive(&[invoices[1].clone(), invoices[0].clone()]).await;
-    ledger.inbox.ok(REORDER);
+    ledger.inbox.receive_after_tries(&[invoices[1].clone(), invoices[0].clone()]).await;
+    ledger.inbox.ok("retry row:103 --yes");
 
     restored.handle_orders(&[1, 2], INVOICE).await;
 
@@ -428,7 +600,7 @@ async fn a_replay_of_a_moved_message_is_dropped() {
 async fn a_moved_message_is_the_same_cause_of_its_effects() {
     let ((billing, restored), ledger) = (Service::billing().await, Service::new("ledger").await);
     billing.inbox.ok("migrate --inbox --require-apply");
-    billing.inbox.receive(&[ours("order-1", 2), ours("order-1", 1)]).await;
+    billing.inbox.receive_after_tries(&[ours("order-1", 2), ours("order-1", 1)]).await;
     billing.inbox.ok(REORDER);
     billing.handle(INVOICE).await;
     assert_eq!(billing.send_to(&ledger).await, (2, 0, 0));
@@ -508,5 +680,9 @@ async fn a_move_covers_every_table_that_has_a_messages_id() {
     let of_applied_messages = ["outbox_applied", "outbox_applied_last"];
     let of_an_outbox = ["outbox_cause", "outbox_debt"];
     let (below_a_bound, of_done_messages) = (["outbox_reopened"], ["outbox_unhandled"]);
-    assert_eq!(left_out, [&of_applied_messages[..], &of_an_outbox, &below_a_bound, &of_done_messages].concat());
+    let ended_before_a_move = ["outbox_wait"];
+    assert_eq!(
+        left_out,
+        [&of_applied_messages[..], &of_an_outbox, &below_a_bound, &of_done_messages, &ended_before_a_move].concat()
+    );
 }

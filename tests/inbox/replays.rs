@@ -245,14 +245,14 @@ async fn an_admitted_replay_has_effects_of_its_own() {
 #[tokio::test]
 async fn resend_again_makes_new_messages() {
     let (billing, ledger) = (Service::new("billing").await, Service::new("ledger").await);
-    let six = r#"{"a": "1", "b": "1", "c": "1", "d": "1", "e": "1", "f": "1"}"#;
+    let five = r#"{"a": "1", "b": "1", "c": "1", "d": "1", "e": "1"}"#;
     billing
-        .handle_orders(&[7], &format!("SELECT outbox_enqueue('invoice', 'invoice-1', 'Issued', '7', '{six}')"))
+        .handle_orders(&[7], &format!("SELECT outbox_enqueue('invoice', 'invoice-1', 'Issued', '7', '{five}')"))
         .await;
     ok(&billing, &["run", "--drain", "--to=stdout"]);
     ok(&billing, &["resend", "again", "--aggregate=invoice-1", "--reason=x", "--yes"]);
     billing.inbox.ok("resend again --aggregate=order-1 --reason=x --yes");
-    billing.handle(&format!("SELECT outbox_enqueue('invoice', 'invoice-1', 'Issued', '7', '{six}')")).await;
+    billing.handle(&format!("SELECT outbox_enqueue('invoice', 'invoice-1', 'Issued', '7', '{five}')")).await;
     assert_eq!(billing.send_to(&ledger).await, (3, 0, 0));
 }
 

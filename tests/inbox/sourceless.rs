@@ -45,7 +45,7 @@ async fn without_a_time_one_admission_ends_the_gates() {
     inbox.receive(&[redriven(of("bank", 901))]).await;
     assert_eq!(inbox.receive(&[timeless(ours("a", 1))]).await, GATED);
     inbox.dispatch();
-    inbox.ok("retry shop/1");
+    inbox.ok("retry shop/1 --out-of-order");
     assert_eq!(inbox.receive(&[timeless(ours("a", 2))]).await, STORED);
 }
 

@@ -170,7 +170,7 @@ fn gates() -> String {
     let mut page = String::new();
     for kind in gate_kinds() {
         let text = |key: &str| cell(kind[key].as_str().unwrap());
-        let promise = if kind["guards_promise"] == true { " **Any action overrides a promise.**" } else { "" };
+        let promise = if kind["guards_promise"] == true { " **This gate keeps a promise.**" } else { "" };
         write!(page, "\n### {}\n\n{}{promise}\n\n| step | advice |\n|---|---|\n", text("kind"), text("meaning"))
             .unwrap();
         for (step, key) in

@@ -435,8 +435,8 @@ async fn a_call_that_failed_for_lack_of_a_lost_event_succeeds_once_the_order_is_
 
     let repair = "reconcile --consumer-schema=ledger --repair --aggregate-type=order --since=1h --reason=lost --yes";
     let program = program::Outbox::on(&app.database).env("CONSUMER_DATABASE_URL", app.database.url());
-    assert_has(&program.run(&repair.split(' ').collect::<Vec<_>>()), " reorder --reason TEXT");
-    assert_has(&app.run("reorder --schema=ledger --reason=lost --yes"), "exit 0");
+    assert_has(&program.run(&repair.split(' ').collect::<Vec<_>>()), " retry ");
+    assert_has(&app.run("retry --aggregate-type=order --include-blocked --schema=ledger --yes"), "exit 0");
 
     has_entries(&app, &["step", "charge", "behind"]).await;
     assert_eq!(provider.calls(), 2);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 
 use crate::cli::options::by::By;
-use crate::cli::options::target::{Again, FILTERS, Target, Wait};
+use crate::cli::options::target::{Consent, FILTERS, Target, Wait};
 use crate::cli::output::Output;
 use crate::cli::resolve;
 use crate::input::payload::{read_headers, read_payload};
@@ -52,7 +52,7 @@ pub(crate) struct ReplaceArgs {
     #[arg(long, value_name = "TEXT", value_parser = not_blank)]
     reason: String,
     #[command(flatten)]
-    again: Again,
+    consent: Consent,
     #[command(flatten)]
     by: By,
     #[command(flatten)]
@@ -61,7 +61,7 @@ pub(crate) struct ReplaceArgs {
 
 /// Resends dead messages with new contents.
 pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
-    let ReplaceArgs { target, payload_file, headers_file, remove_header, reason, again, by, wait, .. } = args;
+    let ReplaceArgs { target, payload_file, headers_file, remove_header, reason, consent, by, wait, .. } = args;
     let repair = Repair {
         aggregate_type: args.set_aggregate_type.as_deref(),
         aggregate_id: args.set_aggregate_id.as_deref(),
@@ -86,5 +86,5 @@ pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: 
     {
         tracing::warn!(aggregate.type = name, "no running dispatcher has a route for the new aggregate type");
     }
-    resolve::execute(again.of(action), target, wait.timeout(), database, output).await
+    resolve::execute(consent.of(action), target, wait.timeout(), database, output).await
 }

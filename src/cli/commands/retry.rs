@@ -3,7 +3,7 @@
 use clap::Args;
 
 use crate::cli::options::by::By;
-use crate::cli::options::target::{Again, Target, Wait};
+use crate::cli::options::target::{Consent, Target, Wait};
 use crate::cli::output::Output;
 use crate::cli::resolve;
 use crate::input::values::not_blank;
@@ -19,7 +19,7 @@ pub(crate) struct RetryArgs {
     #[arg(long, value_name = "TEXT", value_parser = not_blank)]
     reason: Option<String>,
     #[command(flatten)]
-    again: Again,
+    consent: Consent,
     #[command(flatten)]
     by: By,
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub(crate) struct RetryArgs {
 
 /// Makes the messages due.
 pub(crate) async fn execute(args: RetryArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
-    let RetryArgs { target, reason, again, by, wait } = args;
+    let RetryArgs { target, reason, consent, by, wait } = args;
     let by = by.name();
-    resolve::execute(again.of(Action::retry(&by, reason.as_deref())), target, wait.timeout(), database, output).await
+    resolve::execute(consent.of(Action::retry(&by, reason.as_deref())), target, wait.timeout(), database, output).await
 }

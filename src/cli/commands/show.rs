@@ -248,7 +248,7 @@ async fn show(
     })
 }
 
-/// Oldest first. Those from before `outbox reorder` moved the message are under its former ids.
+/// Oldest first. Those from before a late message moved this one are under its former ids.
 async fn audit_entries(store: &Store, id: MessageId) -> Result<Vec<Answered>, StoreError> {
     let mut entries = Vec::new();
     let mut next = Some(id);

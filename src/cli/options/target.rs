@@ -46,17 +46,23 @@ pub(crate) struct Bulk {
     pub(crate) rate: Rate,
 }
 
+/// The risks that a retry or replacement takes only if it is told to.
 #[derive(Args, Debug)]
-pub(crate) struct Again {
+pub(crate) struct Consent {
     /// In an inbox: apply it although the handler committed `outbox_apply` and then failed. Check
     /// first that the effect is missing
     #[arg(long, requires = "reason")]
     apply_again: bool,
+    /// In an inbox: admit a late message although its order cannot be restored. Check first that it
+    /// overwrites no newer state
+    #[arg(long)]
+    out_of_order: bool,
 }
 
-impl Again {
+impl Consent {
     pub(crate) const fn of<'a>(&self, action: Action<'a>) -> Action<'a> {
-        if self.apply_again { action.applying_again() } else { action }
+        let action = if self.apply_again { action.applying_again() } else { action };
+        if self.out_of_order { action.allowing_out_of_order() } else { action }
     }
 }
 

@@ -1,5 +1,6 @@
 //! The wording of resolutions.
 
+use crate::display::gates::aggregates;
 use crate::display::text::one_line;
 use crate::operator::resolution::{Answer, NewContents};
 
@@ -64,10 +65,6 @@ pub(crate) fn question(resolution: Answer<'_>, count: usize, state: &str, includ
 
 const fn heads(count: usize) -> &'static str {
     if count == 1 { "head" } else { "heads" }
-}
-
-fn aggregates(count: usize) -> String {
-    if count == 1 { "1 aggregate".to_owned() } else { format!("{count} aggregates") }
 }
 
 pub(crate) const fn were(count: usize) -> &'static str {

@@ -1,6 +1,6 @@
-//! Resolves the blocked heads of one cause.
+//! Resolves the blocked heads of one cause, or one late message.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::job::{Job, Request};
-use crate::display::gates::override_warning;
+use crate::display::gates::{override_warning, reordering_warning};
 use crate::inspect;
-use crate::inspect::blocked::Reader;
+use crate::inspect::blocked::{self, Reader};
 use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
 use crate::operator::resolution::NewContents;
@@ -27,9 +27,22 @@ pub(crate) enum Resolution {
     RemoveHeader(String),
 }
 
-pub(crate) struct Selection {
-    pub(crate) filter: GateFilter,
-    pub(crate) include_blocked: bool,
+pub(crate) enum Selection {
+    Cause { filter: GateFilter, include_blocked: bool },
+    Message(MessageId),
+}
+
+impl Selection {
+    async fn plan<'a>(&self, store: &Store, action: Action<'a>) -> Result<Plan<'a>, OperatorError> {
+        match self {
+            Self::Cause { filter, include_blocked } => Plan::by_cause(store, action, filter, *include_blocked).await,
+            Self::Message(id) => {
+                let gate = blocked::of(store, *id).await?.ok_or(OperatorError::NoMatch)?;
+                let filter = GateFilter { aggregate: Some(gate.seen.aggregate_id.clone()), ..GateFilter::default() };
+                Plan::of_heads(store, action, &filter, vec![gate]).await
+            }
+        }
+    }
 }
 
 /// How many ids of each list in a [`Progress`] the job's state already has.
@@ -38,9 +51,16 @@ struct Reported {
     resolved: usize,
     changed: usize,
     delivered: usize,
+    reordered: usize,
+    late: usize,
 }
 
-pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Selection) -> Result<(), String> {
+pub(crate) async fn run(
+    job: Arc<Job>,
+    resolution: Resolution,
+    selection: Selection,
+    allows_out_of_order: bool,
+) -> Result<(), String> {
     let Request { live, by, reason, .. } = &job.request;
 
     let action = match &resolution {
@@ -51,8 +71,9 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
             Action::replace(contents, by, reason).map_err(|error| error.to_string())?
         }
     };
+    let action = if allows_out_of_order { action.allowing_out_of_order() } else { action };
 
-    let select = Plan::by_cause(&live.store, action, &selection.filter, selection.include_blocked);
+    let select = Box::pin(selection.plan(&live.store, action));
     let plan = match job.stop.run_until_cancelled(select).await {
         None => return Ok(()),
         Some(Err(OperatorError::NoMatch)) => return Err("nothing matches any more, so nothing was changed".to_owned()),
@@ -92,11 +113,13 @@ async fn preview(job: &Job, plan: &Plan<'_>, resolution: &Resolution, selection:
         if let count @ 1.. = plan.may_have_arrived().len() {
             state.notes.push(format!("Warning: {count} of them {}.", Risk::MAY_HAVE_ARRIVED));
         }
-        if selection.include_blocked {
+        state.notes.extend(reordering_warning(plan.reordered()).map(|warning| format!("{warning}.")));
+        if matches!(selection, Selection::Cause { include_blocked: true, .. }) {
             state.notes.push("This includes dead messages behind a gate.".to_owned());
         }
         plan.rejected().iter().for_each(|cause| state.reject(cause.id(), &cause.to_string()));
         plan.unsendable().iter().for_each(|(id, cause)| state.reject(*id, cause));
+        plan.late().iter().for_each(|refused| state.reject(refused.id, &refused.to_string()));
         state.notes.push(match resolution {
             Resolution::Retry if !plan.overrides().is_empty() => "This cannot be undone.".to_owned(),
             Resolution::Retry => "Each is sent again, and the messages behind it follow in order.".to_owned(),
@@ -119,8 +142,12 @@ async fn execute(job: &Arc<Job>, plan: Plan<'_>, resolution: &Resolution) -> Res
 
     let mut reported = Reported::default();
     let is_retry = matches!(resolution, Resolution::Retry);
-    let mut report = |Progress { resolved, changed, delivered }: &Progress| {
-        let new_resolved = &resolved[reported.resolved..];
+    let mut report = |Progress { resolved, changed, delivered, reordered, late }: &Progress| {
+        // A message that has moved is followed under its new id.
+        let moved = reordered[reported.reordered..].iter().flat_map(|it| &it.moved);
+        let new_ids: HashMap<_, _> = moved.filter_map(|it| Some((it.id, it.new_id?))).collect();
+        let new_resolved: Vec<_> =
+            resolved[reported.resolved..].iter().map(|id| *new_ids.get(id).unwrap_or(id)).collect();
         let new_changed = &changed[reported.changed..];
         let new_delivered = &delivered[reported.delivered..];
         // To a retry, a message that was delivered before its turn is a success.
@@ -135,8 +162,17 @@ async fn execute(job: &Arc<Job>, plan: Plan<'_>, resolution: &Resolution) -> Res
                     state.reject(*id, cause);
                 }
             }
+            for refused in &late[reported.late..] {
+                state.reject(refused.id, &refused.to_string());
+            }
         });
-        reported = Reported { resolved: resolved.len(), changed: changed.len(), delivered: delivered.len() };
+        reported = Reported {
+            resolved: resolved.len(),
+            changed: changed.len(),
+            delivered: delivered.len(),
+            reordered: reordered.len(),
+            late: late.len(),
+        };
     };
 
     let Err(stopped) = plan.execute(&live.store, rate.per_second(), job.stop.cancelled(), &mut report).await else {

@@ -17,11 +17,12 @@ use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
 use crate::console::jobs::Request;
 use crate::console::jobs::bulk::{self, Resolution, Selection};
-use crate::console::ui::form::{buttons, input, needs_operator, reason};
+use crate::console::ui::form::{buttons, input, needs_operator, out_of_order, reason};
 use crate::console::ui::text::{counted, number, prose};
 use crate::display;
 use crate::input::values::Rate;
 use crate::inspect::blocked::Group;
+use crate::inspect::gate_kinds::KindCount;
 use crate::model::gate_kind::{GateKind, Guidance};
 
 #[derive(Default, Deserialize)]
@@ -32,6 +33,7 @@ pub(crate) struct Form {
     reason: String,
     rate: String,
     include_blocked: bool,
+    out_of_order: bool,
     copy: bool,
 }
 
@@ -42,28 +44,38 @@ pub(super) fn heading(group: &Group<'_>, behind: usize) -> Markup {
 }
 
 pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all: bool) -> Markup {
-    if !allows_all && !group.first.state.is_retryable() {
+    let is_late = group.kinds.has(GateKind::LateArrival);
+    if !allows_all && (is_late || !group.first.state.is_retryable()) {
         return needs_operator();
     }
 
-    let is_late = group.kinds.has(GateKind::LateArrival);
     let needs_decision = group.kinds.needs_decision();
     let consequences = |of_action: fn(&Guidance) -> &'static str| {
         html! { @for (kind, _) in group.kinds.needing_decision() { p.detail { (prose(of_action(kind.guidance()))) } } }
     };
 
-    html! {
+    let explanations = html! {
         @for (kind, count) in group.kinds.needing_decision() {
             p { strong { (display::gates::counted(count.gates, kind)) ": " } (prose(kind.guidance().meaning)) }
             p { (prose(kind.guidance().check)) }
         }
+    };
+    let is_waiting = |(kind, count): (GateKind, KindCount)| {
+        kind == GateKind::MissingPredecessor && count.gates == group.aggregates()
+    };
+    if group.kinds.needing_decision().any(is_waiting) {
+        return explanations;
+    }
+
+    html! {
+        (explanations)
         form.stack method="post" action=(filter.href("/bulk", None)) {
             fieldset {
                 legend { "Action" }
                 @if group.first.state.is_retryable() {
                     label.choice {
                         input type="radio" name="action" value="retry" checked[!needs_decision] required;
-                        @if is_late { span { strong { "Apply" } " them out of order" } }
+                        @if is_late { span { strong { "Retry" } " them, and restore their order" } }
                         @else if needs_decision { span { strong { "Retry" } " them, if you have checked each" } }
                         @else if group.first.scheduled_for.is_some() { span { strong { "Send" } " now, before they are due" } }
                         @else { span { strong { "Retry" } " now, if the cause is fixed" } }
@@ -86,6 +98,7 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all
             }
             (reason(""))
             (input("Maximum messages per second", "rate", "100"))
+            @if is_late { (out_of_order(false)) }
             @if behind > 0 {
                 label.choice {
                     input type="checkbox" name="include_blocked" value="true" checked[is_late];
@@ -109,7 +122,7 @@ pub(crate) async fn plan(
     if filter.fingerprint.trim().is_empty() {
         return Err(Failure::invalid("A bulk action needs a cause. Choose one under Causes."));
     }
-    let selection = Selection { filter: filter.gates()?, include_blocked: form.include_blocked };
+    let selection = Selection::Cause { filter: filter.gates()?, include_blocked: form.include_blocked };
     let rate = Rate::parse(&form.rate).map_err(|cause| Failure::invalid(format!("Messages per second: {cause}.")))?;
 
     let (verb, resolution, header) = match (form.action.as_str(), form.header.as_str()) {
@@ -125,6 +138,7 @@ pub(crate) async fn plan(
         .narrowing()
         .fold(command, |command, (name, value)| command.option(name, value))
         .flag("include-blocked", form.include_blocked)
+        .flag("out-of-order", form.out_of_order && form.action != "skip")
         .option("remove-header", header)
         .option("rate", &rate.to_string())
         .reason(&form.reason);
@@ -145,6 +159,6 @@ pub(crate) async fn plan(
         command,
     };
 
-    let job = app.jobs.start(request, |job| bulk::run(job, resolution, selection))?;
+    let job = app.jobs.start(request, |job| bulk::run(job, resolution, selection, form.out_of_order))?;
     Ok(actions::open(&job).await.into_response())
 }

@@ -22,20 +22,21 @@ use crate::console::connection::Live;
 use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
 use crate::console::ui::diff::{changes, diff};
-use crate::console::ui::form::{buttons, input, reason};
+use crate::console::ui::form::{buttons, input, out_of_order, reason};
 use crate::console::ui::json::indented;
 use crate::console::ui::layout::{Page, Tone, notice};
 use crate::console::ui::link;
 use crate::console::ui::text::{counted, name, prose};
-use crate::display::gates::override_warning;
-use crate::inbox;
+use crate::display::gates::{override_warning, reordering_warning};
 use crate::inbox::effects::Effect;
 use crate::input::payload::check_headers;
 use crate::input::values::bare;
+use crate::model::gate_kind::GateKind;
 use crate::operator::overrides::overrides;
 use crate::operator::repair::Repair;
 use crate::operator::resolution::NewContents;
-use crate::operator::{self, Action, OperatorError, Viewed};
+use crate::operator::{self, Action, OperatorError, Preview, Viewed};
+use crate::{inbox, inspect};
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -52,6 +53,7 @@ pub(crate) struct Form {
     aggregate_id: String,
     event_type: String,
     reason: String,
+    out_of_order: bool,
     /// Digests of the payload and headers that the editor started with.
     old_payload: String,
     old_headers: String,
@@ -91,7 +93,7 @@ impl Form {
     }
 
     fn digest(&self) -> String {
-        digest(&format!("{:?}", (self.edited(), self.repair())))
+        digest(&format!("{:?}", (self.edited(), self.repair(), self.out_of_order)))
     }
 
     /// The payload and headers, where they were edited. What was not stays as it is, byte for byte.
@@ -124,7 +126,7 @@ impl Form {
         .map(|(option, value)| (option, bare(value)))
     }
 
-    fn render(&self, seen: &Seen, reviewed: Option<String>) -> Markup {
+    fn render(&self, seen: &Seen, reviewed: Option<String>, is_late: bool) -> Markup {
         let has_names = self.names().iter().any(|(_, value)| !value.is_empty());
 
         html! {
@@ -148,6 +150,7 @@ impl Form {
                         (input("New event type", "event_type", &self.event_type))
                     }
                 }
+                @if is_late { (out_of_order(self.out_of_order)) }
                 (reason(&self.reason))
                 @if let Some(reviewed) = reviewed {
                     input type="hidden" name="reviewed" value=(reviewed);
@@ -161,7 +164,8 @@ impl Form {
 }
 
 pub(super) fn editor(seen: &Seen, contents: &Viewed) -> Markup {
-    Form::of(contents).render(seen, None)
+    // The review offers what a late message needs.
+    Form::of(contents).render(seen, None, false)
 }
 
 pub(crate) async fn submit(
@@ -181,12 +185,16 @@ pub(crate) async fn submit(
         return Ok(command(&live, &seen, &form, contents).flag("apply-again", is_refused).into_response());
     }
 
-    let (action, moved) = match validate(&live, &user, &seen, &form, contents, is_refused).await {
+    let is_late = inspect::gate_kinds(&live.store, &[seen.id]).await?.all(seen.id).contains(&GateKind::LateArrival);
+    let (action, Preview { moved, reordered }) = match validate(&live, &user, &seen, &form, contents, is_refused).await
+    {
         Ok(valid) => valid,
         // The form stays, so that the edit is not lost.
         Err(failure) => {
             let problem = notice(Tone::Bad, &html! { span { strong { "Not replaced. " } (prose(&failure.text)) } });
-            return Ok((failure.status, page(&live, &seen, &problem, &form.render(&seen, None))).into_response());
+            return Ok(
+                (failure.status, page(&live, &seen, &problem, &form.render(&seen, None, is_late))).into_response()
+            );
         }
     };
 
@@ -197,7 +205,7 @@ pub(crate) async fn submit(
     // The diff discloses the old contents, so it is audited like any view.
     let old = Form::of(&operator::view(&live.store, seen.id, &user.name).await?);
     let risk = action.replacement_risk(&live.store, seen.id).await?;
-    let overrides = overrides(&live.store, action.resolution(), &[seen.id]).await?;
+    let overrides = overrides(&live.store, action.resolution(), &[seen.id], |_| reordered.is_some()).await?;
 
     let review = html! {
         (notice(Tone::Good, &html! { "The new contents are valid. Nothing has changed yet." }))
@@ -212,17 +220,18 @@ pub(crate) async fn submit(
             ul.notes {
                 @if form.text { li { "The payload is sent as text." } }
                 @for (option, value) in form.names() { @if !value.is_empty() { li { "New " (option.replace('-', " ")) ": " (name(value)) } } }
-                @if moved > 0 { li { "The new aggregate id also applies to " (counted(moved, "message")) " behind it." } }
+                @if let Some(warning) = reordering_warning(reordered.as_slice()) { li { (warning) "." } }
+                @if !moved.is_empty() { li { "The new aggregate id also applies to " (counted(moved.len(), "message")) " behind it." } }
                 @if is_refused { li { strong { "It is applied again" } ", although its handler recorded it. Check first that its effect is missing." } }
                 li { "The old contents are archived." }
             }
         }
     };
 
-    Ok(page(&live, &seen, &review, &form.render(&seen, Some(form.digest()))).into_response())
+    Ok(page(&live, &seen, &review, &form.render(&seen, Some(form.digest()), is_late)).into_response())
 }
 
-/// The action, and how many later messages would move with this one.
+/// The action, and what it would do to other messages.
 async fn validate<'a>(
     live: &Live,
     user: &'a User,
@@ -230,7 +239,7 @@ async fn validate<'a>(
     form: &'a Form,
     contents: NewContents<'a>,
     applies_again: bool,
-) -> Result<(Action<'a>, usize), Failure> {
+) -> Result<(Action<'a>, Preview), Failure> {
     if contents == NewContents::default() && form.repair() == Repair::default() {
         let text = "Nothing was edited. To send it unchanged, retry it.";
         return Err(Failure::new(StatusCode::UNPROCESSABLE_ENTITY, text));
@@ -242,7 +251,8 @@ async fn validate<'a>(
         if live.is_inbox { Action::repair_received } else { Action::repair };
     let action = build(contents, form.repair(), user.name.as_str(), extract::reason(&form.reason)?)?;
     let action = if applies_again { action.applying_again() } else { action };
-    Ok((action, seen.fence(action)?.dry_run(&live.store, seen.id).await?.len()))
+    let action = if form.out_of_order { action.allowing_out_of_order() } else { action };
+    Ok((action, seen.fence(action)?.preview(&live.store, seen.id).await?))
 }
 
 fn command(live: &Live, seen: &Seen, form: &Form, contents: NewContents<'_>) -> Command {
@@ -250,7 +260,8 @@ fn command(live: &Live, seen: &Seen, form: &Form, contents: NewContents<'_>) -> 
         .option("payload-file", contents.payload.map_or("", |_| "payload.json"))
         .option("headers-file", contents.headers.map_or("", |_| "headers.json"))
         .option("remove-header", contents.without_headers.first().map_or("", String::as_str))
-        .flag("text", form.text);
+        .flag("text", form.text)
+        .flag("out-of-order", form.out_of_order);
     let names = form.names().into_iter();
     names.fold(command, |command, (option, value)| command.option(&format!("set-{option}"), value)).reason(&form.reason)
 }

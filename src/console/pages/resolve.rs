@@ -9,23 +9,28 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::actions;
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
 use crate::console::connection::Live;
 use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
+use crate::console::jobs::Request;
+use crate::console::jobs::bulk::{self, Resolution, Selection};
 use crate::console::ui::form::{buttons, needs_operator, reason};
 use crate::console::ui::layout::{Tone, notice};
-use crate::console::ui::link::{href, message_href};
+use crate::console::ui::link::{href, message_href, stop_waiting_href};
 use crate::console::ui::text::prose;
 use crate::inbox::effects::Effect;
+use crate::input::values::Rate;
+use crate::inspect;
 use crate::inspect::blocked::Blocked;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::gate_kind::GateKind;
-use crate::operator::resolution::Answer;
-use crate::operator::{Action, Risk, wait_until_sent};
+use crate::operator::resolution::{Answer, AnswerError};
+use crate::operator::{Action, OperatorError, Risk, wait_until_sent};
 
 /// How long an action waits for the dispatcher, so that the next page shows the result.
 const RESULT_WAIT: Duration = Duration::from_secs(2);
@@ -140,8 +145,10 @@ pub(super) fn forms(
         }
     };
 
-    if let Some(kind) = blocked.and_then(|head| head.kind).filter(|kind| *kind != GateKind::Failed) {
-        return decision(kind, form);
+    match blocked.and_then(|head| Some((head.kind?, &head.seen.aggregate_id))) {
+        None | Some((GateKind::Failed, _)) => {}
+        Some((GateKind::MissingPredecessor, aggregate_id)) => return waiting(&seen.outbox, aggregate_id),
+        Some((kind, _)) => return decision(kind, form),
     }
 
     if effect == Some(Effect::Refused) || status == Status::Done {
@@ -171,6 +178,16 @@ pub(super) fn forms(
     }
 }
 
+/// A gate that waits for a predecessor has no form of its own.
+fn waiting(outbox: &str, aggregate_id: &str) -> Markup {
+    let guidance = GateKind::MissingPredecessor.guidance();
+    html! {
+        p { strong { (guidance.code) ": " } (prose(guidance.meaning)) }
+        p { (prose(guidance.check)) }
+        p { a href=(stop_waiting_href(outbox, aggregate_id)) { "Stop waiting" } }
+    }
+}
+
 /// The forms for a gate that needs a decision. Each is closed, and starts with what it can do.
 fn decision(kind: GateKind, form: impl Fn(&str, &str, &str) -> Markup) -> Markup {
     let guidance = kind.guidance();
@@ -179,13 +196,20 @@ fn decision(kind: GateKind, form: impl Fn(&str, &str, &str) -> Markup) -> Markup
         GateKind::InvalidContent => ("Retry this message", html! {}),
         GateKind::RefusedButRecorded => ("The effect is missing", form("again", "Apply again", class)),
         GateKind::ChangedReplay => ("The new version stands", form("retry", "Apply it too", class)),
-        GateKind::LateArrival => ("The order does not matter", form("retry", "Apply out of order", class)),
+        GateKind::LateArrival => ("Restore the order", form("reorder", "Review", "primary")),
         _ => ("Retry this message", form("retry", "Retry", class)),
     };
     html! {
         p { strong { (guidance.code) ": " } (prose(guidance.meaning)) }
         p { (prose(guidance.check)) }
         details { summary { (summary) } p { (prose(guidance.retry)) } (retry) }
+        @if kind == GateKind::LateArrival {
+            details {
+                summary { "The order does not matter" }
+                p { "If the order cannot be restored, the message is applied out of order." }
+                (form("out-of-order", "Review", "danger"))
+            }
+        }
         details { summary { "Skip this message" } p { (prose(guidance.skip)) } (form("skip", "Skip", "danger")) }
     }
 }
@@ -198,6 +222,8 @@ pub(crate) async fn submit(
 ) -> Result<Response, Failure> {
     let live = app.writable(&seen.outbox)?;
     let action = match form.action.as_str() {
+        "reorder" => return retry_late(&app, live, user, &seen, &form, false).await,
+        "out-of-order" => return retry_late(&app, live, user, &seen, &form, true).await,
         name @ ("retry" | "skip") if form.copy => {
             return Ok(Command::for_message(&live, name, seen.id).reason(&form.reason).into_response());
         }
@@ -213,10 +239,45 @@ pub(crate) async fn submit(
     Ok(apply(&live, &seen, action).await?.into_response())
 }
 
+/// A late message can move any number of others, so its retry is a job, which is confirmed and outlives the request.
+async fn retry_late(
+    app: &App,
+    live: Arc<Live>,
+    user: User,
+    seen: &Seen,
+    form: &Form,
+    allows_out_of_order: bool,
+) -> Result<Response, Failure> {
+    let command = Command::for_message(&live, "retry", seen.id).flag("out-of-order", allows_out_of_order);
+    let command = command.reason(&form.reason);
+    if form.copy {
+        return Ok(command.into_response());
+    }
+
+    let kinds = inspect::gate_kinds(&live.store, &[seen.id]).await?;
+    if !kinds.all(seen.id).contains(&GateKind::LateArrival) {
+        return Err(OperatorError::from(AnswerError::Changed(seen.id)).into());
+    }
+
+    let request = Request {
+        verb: "Retry",
+        subject: format!("message {}", seen.id),
+        href: message_href(&live.name, seen.id),
+        by: user.name,
+        reason: extract::reason(&form.reason)?.to_owned(),
+        rate: Rate::parse("100/s").map_err(Failure::invalid)?,
+        command,
+        live,
+    };
+    let selection = Selection::Message(seen.id);
+    let job = app.jobs.start(request, |job| bulk::run(job, Resolution::Retry, selection, allows_out_of_order))?;
+    Ok(actions::open(&job).await.into_response())
+}
+
 /// Applies the action if the message is unchanged, and leads to its result.
 pub(super) async fn apply(live: &Live, seen: &Seen, action: Action<'_>) -> Result<Redirect, Failure> {
     let applied = seen.fence(action)?.apply(&live.store, seen.id).await?;
-    let id = applied.copy.unwrap_or(seen.id);
+    let id = applied.copy.or_else(|| applied.reordered.as_ref().map(|it| it.new_id(seen.id))).unwrap_or(seen.id);
     if applied.status == Status::Pending && applied.obstacle.is_none() {
         // The action is committed, and the next page reads the state again.
         let _shown_next = wait_until_sent(&live.store, id, RESULT_WAIT).await;

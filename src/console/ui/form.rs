@@ -19,6 +19,16 @@ pub(crate) fn reason(value: &str) -> Markup {
     }
 }
 
+/// The consent to admit a late message that cannot take its place.
+pub(crate) fn out_of_order(is_checked: bool) -> Markup {
+    html! {
+        label.choice {
+            input type="checkbox" name="out_of_order" value="true" checked[is_checked];
+            span { "Where the order cannot be restored, apply out of order (" code { "--out-of-order" } ")" }
+        }
+    }
+}
+
 /// The submit button, then "Copy as command". The Enter key uses the first.
 pub(crate) fn buttons(label: &str, class: &str) -> Markup {
     html! { div.buttons { button class=(class) { (label) } (copy_button()) } (copied()) }

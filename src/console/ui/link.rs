@@ -41,6 +41,10 @@ pub(crate) fn cause_href(outbox: &str, fingerprint: &str) -> String {
     href("/causes", &[("outbox", outbox), ("fingerprint", fingerprint)])
 }
 
+pub(crate) fn stop_waiting_href(inbox: &str, aggregate_id: &str) -> String {
+    href("/aggregate/stop-waiting", &[("outbox", inbox), ("id", aggregate_id)])
+}
+
 pub(crate) fn repair_href(inbox: &str) -> String {
     href("/repair", &[("outbox", inbox)])
 }

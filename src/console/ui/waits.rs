@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::layout::{Tone, notice};
-use super::link::{self, repair_href};
+use super::link::{self, repair_href, stop_waiting_href};
 use super::text::{counted, prose, quote, since};
 use crate::console::connection::Live;
 use crate::display::waits::lacks;
@@ -23,6 +23,7 @@ pub(crate) fn finding(inbox: &Live, waits: &[Wait], total: u64) -> Option<(Tone,
                     li {
                         (link::aggregate(&inbox.name, &wait.aggregate_id)) " has waited " (since(wait.since, inbox.now()))
                         " for " (quote(&lacks(wait))) "."
+                        @if !wait.missing.is_empty() { " " a href=(stop_waiting_href(&inbox.name, &wait.aggregate_id)) { "Stop waiting" } }
                     }
                 }
             }

@@ -13,7 +13,7 @@ SELECT answered.id AS "id!",
        answered.before AS "before!",
        answered.after AS "after!"
 FROM unnest($1::text[]) AS message (id)
--- The entries from before `outbox reorder` moved a message have its former ids.
+-- The entries from before a message was moved behind a late one have its former ids.
 CROSS JOIN LATERAL (
     SELECT message.id
     UNION ALL

@@ -117,7 +117,7 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
     let late = is_overtaken.then(|| {
         format!(
             "{inbox} gets new messages already, so a past message that it lacks becomes a LateArrival gate there if \
-             a later one of its aggregate has arrived"
+             a later one of its aggregate has been tried"
         )
     });
     let repeated = (history.messages > 0 && changes::has_stored_once(&store, &added, since).await?).then(|| {
