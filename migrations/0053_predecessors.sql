@@ -156,7 +156,7 @@ BEGIN
         WHERE c.oid = 'outbox_discard'::regclass AND acl.privilege_type = 'SELECT'
           AND acl.grantee NOT IN (0, c.relowner)
     LOOP
-        EXECUTE format('GRANT SELECT ON outbox_absent, outbox_wait TO %s', reader);
+        EXECUTE format('GRANT SELECT ON outbox_absent, outbox_wait, outbox_reading TO %s', reader);
     END LOOP;
 END
 $$;

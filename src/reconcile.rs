@@ -35,6 +35,7 @@ use crate::schema::SchemaError;
 use crate::store::{Store, StoreError};
 use crate::telemetry::metrics;
 
+pub(crate) mod absent;
 mod candidates;
 mod consumer;
 mod coverage;
@@ -58,6 +59,8 @@ mod selection;
 mod server;
 mod sides;
 mod tally;
+#[cfg(feature = "cli")]
+pub(crate) mod waits;
 
 pub(crate) use coverage::Coverage;
 pub(crate) use discarded::PastDiscards;
@@ -113,8 +116,8 @@ impl Reconciliation {
         description: Description,
         setting_names: SettingNames,
     ) -> Result<Self, ReconcileError> {
-        let candidates = Candidates::new(&scope);
         let sides = Box::pin(Sides::open(producer, consumer, scope, description, setting_names)).await?;
+        let candidates = Candidates::new(&sides.scope, Box::pin(PastDiscards::read(&sides)).await?);
         let mut scans: Vec<_> = sides.scope.aggregates.iter().rev().map(|id| Scan::new(&sides, Some(id))).collect();
         if scans.is_empty() {
             scans.push(Scan::new(&sides, None));
@@ -139,14 +142,16 @@ impl Reconciliation {
         Self { holds: Some(Holds::default()), ..self }
     }
 
-    /// Leaves out the messages that the inbox has discarded, if an operator has acknowledged their type.
-    pub(crate) async fn excusing_acknowledged(mut self) -> Result<Self, ReconcileError> {
-        self.candidates.excusable = self.past_discards().await?;
-        Ok(self)
+    /// Also observes the messages that only the scope's `since` leaves out. The differences stay the same.
+    #[cfg(feature = "cli")]
+    pub(crate) const fn observing_older(mut self) -> Self {
+        self.candidates.keeps_older = true;
+        self
     }
 
-    pub(crate) async fn past_discards(&self) -> Result<PastDiscards, ReconcileError> {
-        Box::pin(PastDiscards::read(&self.sides)).await
+    #[cfg(feature = "cli")]
+    pub(crate) const fn past_discards(&self) -> &PastDiscards {
+        &self.candidates.past_discards
     }
 
     /// Leaves out the messages that were sent before this time, if there is one.
@@ -286,6 +291,24 @@ impl Reconciliation {
             metrics::reconciled(totals.compared, totals.not_compared.values().sum(), ended.timestamp());
         }
         Ok(totals)
+    }
+
+    /// Names the waits that no difference explains. Call it after the last step.
+    async fn unexplained_waits(&self) -> Result<Option<String>, ReconcileError> {
+        let Sides { consumer, subject, scope, at_consumer, .. } = &self.sides;
+        if !subject.can_wait || !scope.aggregates.is_empty() {
+            return Ok(None);
+        }
+
+        let counts = absent::awaited_counts(consumer, Some(at_consumer.settled)).await;
+        let awaited = counts.map_err(ReconcileError::Consumer)?.remove(&subject.source).unwrap_or_default();
+        let unexplained = awaited.saturating_sub(self.tally.awaited);
+        Ok((unexplained > 0).then(|| {
+            format!(
+                "{unexplained} of the messages that the inbox waits for are not compared, since they are purged, \
+                 erased, unsent or filtered: `blocked` on the inbox lists its waits"
+            )
+        }))
     }
 
     /// Like [`finish`](Self::finish), but records no metrics.

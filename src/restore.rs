@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 
-use self::backfill::Backfill;
+use self::backfill::{Backfill, Extent};
 use self::error::at;
 use self::link::Link;
 use self::local::Local;
@@ -24,6 +24,7 @@ mod catch_up;
 mod decisions;
 mod discards;
 mod error;
+mod exclusions;
 mod healing;
 mod link;
 mod local;
@@ -35,12 +36,13 @@ mod request;
 mod shards;
 mod survey;
 mod syntax;
+mod waits;
 
 pub(crate) use decisions::restore_advice;
 pub(crate) use error::RestoreError;
 pub(crate) use repair::{Repair, RepairReport, RepairedRoute};
 pub(crate) use report::{Action, BackfillReport, Decision, Kind, Report, SchemaReport, listed};
-pub(crate) use request::{Filter, Mandate, Peer, Request};
+pub(crate) use request::{Filter, Mandate, Overrides, Peer, Request};
 
 /// A restore that is planned.
 #[derive(Debug)]
@@ -73,7 +75,8 @@ impl Restore {
         }
 
         let mut backfills = Vec::new();
-        for link in producers {
+        for mut link in producers {
+            reported::adopt_fixed_start(&mut link, None).await?;
             let inbox = &locals[link.local];
             backfills.push(Backfill::plan(link, inbox, request.backup_time, stop).await?);
         }
@@ -131,7 +134,7 @@ impl Restore {
         Ok(())
     }
 
-    /// Stores what each inbox lacks, and compares it again.
+    /// Stores what each inbox lacks, compares it again, and ends its waits for excluded messages.
     async fn backfill(
         &mut self,
         mandate: Mandate<'_>,
@@ -157,13 +160,14 @@ impl Restore {
 
         for backfill in &mut self.backfills {
             backfill.compare(stop).await?;
+            Box::pin(backfill.exclude(mandate, stop)).await?;
         }
         Ok(())
     }
 
     fn mark_blocked(&mut self) {
         for backfill in &mut self.backfills {
-            backfill.report.is_blocked = backfill.awaited_shards.is_some() || backfill.has_blocking_question();
+            backfill.report.is_blocked = backfill.awaited_shards.is_some() || backfill.extent() == Extent::Nothing;
         }
     }
 
@@ -202,7 +206,8 @@ impl Restore {
             }
 
             let lacks_any = backfill.comparison.survey.counts().lacking() + backfill.comparison.survey.unsent() > 0;
-            if lacks_any && !backfill.is_owed && backfill.interrupted.is_none() && !backfill.has_blocking_question() {
+            if lacks_any && !backfill.is_owed && backfill.interrupted.is_none() && backfill.extent() != Extent::Nothing
+            {
                 drafts.push((index, backfill.draft(mandate, stop).await?));
             }
         }
@@ -257,10 +262,15 @@ impl Restore {
         // Only a handler replays.
         is_catching_up &= self.locals.iter().any(|local| local.has_handler);
 
+        for (link, _) in &mut self.consumers {
+            link.read_waits().await?;
+        }
+
         let mut compared = Vec::new();
         for (link, began_at) in &self.consumers {
             let comparison = link.compare(*began_at, stop).await?;
             report.decisions.extend(decisions::of_consumer(link, &comparison, is_catching_up));
+            report.decisions.extend(waits::of_gone(link, &comparison.survey));
             report.notes.extend(decisions::owed(link, &comparison));
             report.notes.extend(decisions::queued(link, &comparison));
             compared.push((link, comparison));
@@ -304,6 +314,7 @@ impl Restore {
             for backfill in self.of(index) {
                 open.extend(decisions::of_selection(backfill));
                 open.extend(self.judge_purges(backfill));
+                open.extend(waits::of_gone(&backfill.link, &backfill.comparison.survey));
                 open.extend(judge(backfill));
             }
 

@@ -1,17 +1,18 @@
 //! Applies the scope to a batch, and determines what the producer knows of each message.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use chrono::{DateTime, Utc};
 
 use super::ReconcileError;
+use super::absent::{self, Absence};
 use super::consumer::{Lookup, Record, State};
 use super::discarded::PastDiscards;
 use super::producer;
 use super::producer::Written;
 use super::report::{Reason, Totals};
 use super::scan::Batch;
-use super::scope::Scope;
+use super::scope::{Period, Scope};
 use super::sides::Sides;
 use crate::consumers;
 use crate::message::MessageId;
@@ -25,6 +26,8 @@ pub(super) enum Origin {
     Sent,
     SentRecently,
     Unknown,
+    /// Sent, but created before the scope's `since`. It gets no verdict.
+    Older,
     /// Only a problem at the consumer can be reported.
     Exempt(Reason),
 }
@@ -37,6 +40,8 @@ pub(super) struct Candidate {
     pub(super) origin: Origin,
     /// Why it is no difference if the consumer lacks this sent message.
     pub(super) excuse: Option<Reason>,
+    /// The inbox waits for it, so it is missing despite its excuse, until a repair has recorded that.
+    pub(super) is_awaited: bool,
     /// `None` if only the consumer has it.
     pub(super) written: Option<Written>,
 }
@@ -45,15 +50,16 @@ pub(super) struct Candidate {
 pub(super) struct Candidates {
     /// The filter values that no message has had so far.
     unused: Scope,
-    /// Empty unless the acknowledged ones are left out.
-    pub(super) excusable: PastDiscards,
+    pub(super) past_discards: PastDiscards,
+    /// Whether it selects the messages of [`Origin::Older`].
+    pub(super) keeps_older: bool,
     /// Set if what was sent earlier is left out.
     pub(super) sent_since: Option<DateTime<Utc>>,
 }
 
 impl Candidates {
-    pub(super) fn new(scope: &Scope) -> Self {
-        Self { unused: scope.clone(), excusable: PastDiscards::default(), sent_since: None }
+    pub(super) fn new(scope: &Scope, past_discards: PastDiscards) -> Self {
+        Self { unused: scope.clone(), past_discards, keeps_older: false, sent_since: None }
     }
 
     fn is_too_early(&self, sent_at: Option<DateTime<Utc>>) -> bool {
@@ -69,6 +75,7 @@ impl Candidates {
     ) -> Result<Vec<Candidate>, ReconcileError> {
         let mut selected = self.recheck(sides, batch.unmatched, totals).await.map_err(ReconcileError::Producer)?;
         let owed = owed(sides, &batch.written).await.map_err(ReconcileError::Producer)?;
+        let absences = absences(sides, &batch.written).await.map_err(ReconcileError::Consumer)?;
 
         for message in batch.written {
             self.unused.aggregates.remove(&message.aggregate_id);
@@ -76,11 +83,16 @@ impl Candidates {
             self.unused.aggregate_types.remove(&message.aggregate_type);
             self.unused.event_types.retain(|name| !covers(name, &message.event_type));
 
-            if is_discarded(sides, &message) {
+            let absence = absences.get(&message.id).copied();
+            let is_awaited = absence == Some(Absence::Awaited);
+            if is_discarded(sides, &message) && !is_awaited {
                 totals.discard(&message.event_type);
                 continue;
             }
-            if !is_in_scope(sides, &message) || self.is_too_early(message.done_at) {
+
+            let is_older = message.created_at < sides.at_producer.since;
+            let is_kept = self.keeps_older && message.done_at.is_some() && !message.is_skipped;
+            if !has_selected_types(sides, &message) || is_older && !is_kept || self.is_too_early(message.done_at) {
                 totals.pass_over(Reason::Filtered);
                 continue;
             }
@@ -88,6 +100,7 @@ impl Candidates {
             // What a waiting inbox has lost is owed too, but it does not arrive by itself.
             let awaits_restore = owed.contains(&message.id) && message.done_at < sides.expectation.waiting_since();
             let origin = match message.done_at {
+                _ if is_older => Origin::Older,
                 None => Origin::Exempt(Reason::Unsent),
                 Some(_) if message.is_skipped => Origin::Exempt(Reason::Skipped),
                 Some(sent) if sent > sides.at_producer.settled && !awaits_restore => Origin::SentRecently,
@@ -99,15 +112,31 @@ impl Candidates {
             let excuse = match origin {
                 Origin::Exempt(_) | Origin::Unknown => None,
                 _ if owed.contains(&id) => (!awaits_restore).then_some(Reason::Owed),
-                _ if self.excusable.is_acknowledged(&message) => Some(Reason::Acknowledged),
-                _ => sides.expectation.intent(&message).is_excluded().then_some(Reason::NotMeant),
+                _ => self.excuse(sides, &message, absence),
             };
-            selected.push(Candidate { aggregate_id, id, aggregate_type, origin, excuse, written: Some(message) });
+            let written = Some(message);
+            selected.push(Candidate { aggregate_id, id, aggregate_type, origin, excuse, is_awaited, written });
         }
 
         selected.sort_by(|a, b| (&a.aggregate_id, a.id).cmp(&(&b.aggregate_id, b.id)));
         selected.dedup_by(|a, b| a.id == b.id && a.aggregate_id == b.aggregate_id);
         Ok(selected)
+    }
+
+    /// Why the consumer is not meant to have this message.
+    fn excuse(&self, sides: &Sides, message: &Written, absence: Option<Absence>) -> Option<Reason> {
+        let obeys = !sides.scope.includes_excluded;
+        if absence == Some(Absence::Abandoned) {
+            Some(Reason::Abandoned)
+        } else if !sides.subscription.takes(&message.event_type) {
+            Some(Reason::Filtered)
+        } else if obeys && self.past_discards.is_acknowledged(message) {
+            Some(Reason::Acknowledged)
+        } else if obeys && absence == Some(Absence::Excluded) || sides.scope.excludes(message.created_at) {
+            Some(Reason::Excluded)
+        } else {
+            sides.expectation.intent(message).is_excluded().then_some(Reason::NotMeant)
+        }
     }
 
     /// Looks up records in the outbox: their messages may have been written since the scan passed.
@@ -122,6 +151,7 @@ impl Candidates {
         }
 
         let ids: Vec<_> = records.iter().map(|record| record.id).collect();
+        let is_before = |time, period: Period| time < period.since || sides.scope.excludes(time);
         let mut absent = Vec::new();
         for (nearest, record) in producer::nearest(&sides.producer, &ids).await?.into_iter().zip(records) {
             let is_id_taken = nearest.id == Some(record.id);
@@ -129,9 +159,9 @@ impl Candidates {
                 continue;
             }
             // It was created before it was recorded, and before the message with the next id.
-            if record.recorded_at.is_some_and(|time| time < sides.at_consumer.since)
+            if record.recorded_at.is_some_and(|time| is_before(time, sides.at_consumer))
                 || self.is_too_early(record.recorded_at)
-                || (!is_id_taken && nearest.created_at.is_some_and(|time| time < sides.at_producer.since))
+                || (!is_id_taken && nearest.created_at.is_some_and(|time| is_before(time, sides.at_producer)))
             {
                 totals.pass_over(Reason::Filtered);
             } else {
@@ -151,7 +181,7 @@ impl Candidates {
             } else {
                 Origin::Unknown
             };
-            Candidate { aggregate_id, id, aggregate_type, origin, excuse: None, written: None }
+            Candidate { aggregate_id, id, aggregate_type, origin, excuse: None, is_awaited: false, written: None }
         });
         Ok(candidates.collect())
     }
@@ -180,12 +210,20 @@ async fn owed(sides: &Sides, messages: &[Written]) -> Result<BTreeSet<MessageId>
     Ok(owed.into_iter().filter(|owed| record.is_named(&owed.inbox)).map(|owed| owed.id).collect())
 }
 
+/// Read this before the consumer's records too, so that an awaited message that arrives meanwhile is found there.
+async fn absences(sides: &Sides, messages: &[Written]) -> Result<HashMap<MessageId, Absence>, StoreError> {
+    if !sides.subject.can_wait || messages.is_empty() {
+        return Ok(HashMap::new());
+    }
+    absent::absences(&sides.consumer, &sides.subject.source, messages).await
+}
+
 /// Exempts missing messages that were erased: no resend could clear that difference.
 pub(super) async fn exempt_erased(sides: &Sides, messages: &mut [(Candidate, Lookup)]) -> Result<(), StoreError> {
     let missing = messages.iter().filter(|(message, lookup)| {
         matches!(
             (message.origin, lookup.state),
-            (Origin::Sent, State::Absent) | (Origin::Sent | Origin::SentRecently, State::Overtaken)
+            (Origin::Sent | Origin::Older, State::Absent | State::Overtaken) | (Origin::SentRecently, State::Overtaken)
         )
     });
     let ids: Vec<_> = missing.map(|(message, _)| message.id).collect();
@@ -194,9 +232,11 @@ pub(super) async fn exempt_erased(sides: &Sides, messages: &mut [(Candidate, Loo
     }
     let erased = producer::erased(&sides.producer, &ids).await?;
     for (message, _) in messages {
-        if matches!(message.origin, Origin::Sent | Origin::SentRecently) && erased.contains(&message.id) {
-            message.origin = Origin::Exempt(Reason::Erased);
-        }
+        message.origin = match message.origin {
+            Origin::Sent | Origin::SentRecently if erased.contains(&message.id) => Origin::Exempt(Reason::Erased),
+            Origin::Older if erased.contains(&message.id) => Origin::Exempt(Reason::Filtered),
+            origin => origin,
+        };
     }
     Ok(())
 }
@@ -218,15 +258,16 @@ pub(super) async fn exempt_replayed(sides: &Sides, messages: &mut [(Candidate, L
     Ok(())
 }
 
-fn is_in_scope(sides: &Sides, message: &Written) -> bool {
+fn has_selected_types(sides: &Sides, message: &Written) -> bool {
     let allows = |values: &BTreeSet<String>, value: &str| values.is_empty() || values.contains(value);
     let event_types = &sides.scope.event_types;
-    message.created_at >= sides.at_producer.since
-        && allows(&sides.scope.aggregate_types, &message.aggregate_type)
+    allows(&sides.scope.aggregate_types, &message.aggregate_type)
         && (event_types.is_empty() || event_types.iter().any(|name| covers(name, &message.event_type)))
 }
 
 /// Whether only the inbox's list of event types excludes the message.
 pub(super) fn is_discarded(sides: &Sides, message: &Written) -> bool {
-    !sides.subscription.takes(&message.event_type) && is_in_scope(sides, message)
+    !sides.subscription.takes(&message.event_type)
+        && message.created_at >= sides.at_producer.since
+        && has_selected_types(sides, message)
 }

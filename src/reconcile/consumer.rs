@@ -2,8 +2,8 @@
 
 use chrono::{DateTime, Utc};
 
-use super::server;
 use super::server::PAGE;
+use super::{absent, server};
 use crate::inspect;
 use crate::message::MessageId;
 use crate::model::gate_kind::GateKind;
@@ -28,6 +28,8 @@ pub(crate) struct Subject {
     may_have_legacy_marks: bool,
     /// No other consumer or source shares them.
     pub(crate) owns_legacy_marks: bool,
+    /// It is an inbox that waits for predecessors, and this login can see for which.
+    pub(super) can_wait: bool,
 }
 
 /// A recorded id, which is also a position in its table. Names that the table lacks are empty.
@@ -97,7 +99,8 @@ pub(super) async fn subject(
             (row.may_cover, row.is_exclusive)
         }
     };
-    Ok(Subject { table, source, consumer, may_have_legacy_marks, owns_legacy_marks })
+    let can_wait = table == Table::Inbox && absent::is_readable(store).await?;
+    Ok(Subject { table, source, consumer, may_have_legacy_marks, owns_legacy_marks, can_wait })
 }
 
 /// The next page of a table, in index order. It includes records that the subject does not own.
@@ -155,7 +158,7 @@ pub(super) async fn states(
     let (aggregates, ids, types): (Vec<_>, Vec<_>, Vec<_>) = messages.into_iter().collect();
     let database = server::read_only(store);
     let states = match subject.table {
-        Table::Inbox => return inbox_states(store, &subject.source, &aggregates, &ids).await,
+        Table::Inbox => return inbox_states(store, subject, &aggregates, &ids).await,
         Table::Marks => {
             sqlx::query_file_as!(
                 Lookup,
@@ -182,20 +185,32 @@ pub(super) async fn states(
 
 async fn inbox_states(
     store: &Store,
-    source: &str,
+    Subject { source, can_wait, .. }: &Subject,
     aggregates: &[&str],
     ids: &[MessageId],
 ) -> Result<Vec<Lookup>, StoreError> {
     let query = sqlx::query_file!("src/reconcile/sql/inbox_states.sql", aggregates as &[&str], ids, source);
     let rows = query.fetch_all(server::read_only(store)).await.map_err(failed("look up records"))?;
-    let gates: Vec<_> = rows.iter().flat_map(|row| row.gates.iter().copied()).collect();
+
+    // In this order, a gate whose wait ends meanwhile has no kind, and so counts as open too.
+    let mut gates: Vec<_> = rows.iter().flat_map(|row| row.gates.iter().copied()).collect();
+    if *can_wait && !gates.is_empty() {
+        let waiting = absent::waiting_gates(store, &gates).await?;
+        gates.retain(|id| !waiting.contains(id));
+    }
     let kinds = inspect::gate_kinds(store, &gates).await?;
+
+    let is_open = |id: &MessageId| kinds.all(*id).is_empty();
     // A placeholder cannot be admitted like a late message, so it counts as another gate.
     let is_late = |id: &MessageId| {
         kinds.main(*id) == GateKind::LateArrival && !kinds.all(*id).contains(&GateKind::InvalidContent)
     };
     let lookups = rows.into_iter().map(|row| Lookup {
-        state: if row.gates.iter().any(is_late) { State::Late } else { row.state },
+        state: match row.state {
+            State::Gated if row.gates.iter().all(is_open) => State::Waiting,
+            State::Gated if row.gates.iter().any(is_late) => State::Late,
+            state => state,
+        },
         other_source: row.other_source,
         versions: row.versions,
     });

@@ -6,6 +6,7 @@ use super::producer::Written;
 use super::report::Reason;
 
 /// One of the outbox's messages, and where it stands with the consumer.
+#[derive(Clone, Copy)]
 pub(crate) struct Observation<'a> {
     pub(crate) message: &'a Written,
     pub(crate) standing: Standing<'a>,
@@ -34,14 +35,26 @@ pub(crate) enum Standing<'a> {
     Unsent,
     /// Sent or not, the inbox's list lacks its event type.
     Discarded,
+    /// Sent, not received, and left out on purpose: by that list, an acknowledgement, or a fixed start.
+    Excluded,
+    /// Created before the scope's `since`, and received.
+    OlderReceived,
+    /// Created before the scope's `since`, and not received, for no known reason.
+    OlderAbsent,
 }
 
 impl<'a> Observation<'a> {
-    /// `None` if the message was skipped or discarded on purpose, only the consumer has it, or its records cannot tell.
+    /// `None` if the message was skipped or given up, only the consumer has it, or its records cannot tell.
     pub(super) fn of(candidate: &'a Candidate, lookup: &'a Lookup) -> Option<Self> {
+        let is_excluded = matches!(candidate.excuse, Some(Reason::Filtered | Reason::Acknowledged | Reason::Excluded));
         let standing = match (candidate.origin, lookup.state) {
             (_, State::Expired | State::LegacyMark) => return None,
-            (_, State::Absent | State::Overtaken) if candidate.excuse == Some(Reason::Acknowledged) => return None,
+            (_, State::Absent | State::Overtaken) if candidate.excuse == Some(Reason::Abandoned) => return None,
+            (_, State::Absent | State::Overtaken) if is_excluded => Standing::Excluded,
+            (Origin::Older, State::Absent | State::Overtaken) => {
+                (candidate.excuse.is_none() && lookup.other_source.is_none()).then_some(Standing::OlderAbsent)?
+            }
+            (Origin::Older, _) => Standing::OlderReceived,
             (Origin::Sent | Origin::SentRecently, State::Absent | State::Overtaken) => Standing::Absent {
                 is_overtaken: lookup.state == State::Overtaken,
                 is_owed: candidate.excuse == Some(Reason::Owed),

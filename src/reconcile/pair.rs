@@ -176,10 +176,12 @@ impl Pair {
         mut reconciliation: Reconciliation,
         follows_up: bool,
     ) -> Result<Verdict, ReconcileError> {
-        const NOT_DUE: [Reason; 7] = [
+        const NOT_DUE: [Reason; 9] = [
             Reason::Filtered,
             Reason::NotMeant,
             Reason::Acknowledged,
+            Reason::Excluded,
+            Reason::Abandoned,
             Reason::Owed,
             Reason::Unsent,
             Reason::Skipped,
@@ -204,7 +206,9 @@ impl Pair {
 
         let parties = reconciliation.parties().clone();
         let awaits_restore = reconciliation.expectation().waiting_since().is_some();
-        let totals = reconciliation.totals().await?;
+        let unexplained_waits = reconciliation.unexplained_waits().await?;
+        let mut totals = reconciliation.totals().await?;
+        totals.warnings.extend(unexplained_waits);
 
         // Only a description can vouch that two sides without a common message belong together.
         let is_not_due = |reason: &Reason| NOT_DUE.contains(reason) || follows_up && *reason == Reason::InFlight;
@@ -232,8 +236,7 @@ impl Pair {
     ) -> Result<ShortComparison, ReconcileError> {
         let selection = progress.selection();
         let first_unread = selection.sent_after;
-        let reconciliation = self.start(stores).await?.excusing_acknowledged().await?;
-        let mut reconciliation = reconciliation.sent_since(progress.first_run_at).selecting(selection);
+        let mut reconciliation = self.start(stores).await?.sent_since(progress.first_run_at).selecting(selection);
 
         let mut findings = Findings::default();
         while reconciliation.step_into(&mut findings).await? {

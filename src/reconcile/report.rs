@@ -109,9 +109,12 @@ pub enum Reason {
     Owed,
     /// The consumer does not take its aggregate type, or was added to start after it.
     NotMeant,
-    /// The inbox discarded it before it took its event type, and an operator has acknowledged that type. Only a
-    /// schedule and the repair of what it reports leave these out.
+    /// The inbox discarded it before it took its event type, and an operator has acknowledged that type.
     Acknowledged,
+    /// The consumer lacks it, and it is older than a fixed `reconcile-since`, or a repair has excluded it.
+    Excluded,
+    /// The inbox waited for it, and an operator has ended the wait.
+    Abandoned,
 }
 
 impl std::fmt::Display for Reason {
@@ -129,6 +132,8 @@ impl std::fmt::Display for Reason {
             Self::Owed => "owed to the inbox, which is behind",
             Self::NotMeant => "meant for other consumers, or sent before this one's start",
             Self::Acknowledged => "discarded before the inbox took their type, and acknowledged",
+            Self::Excluded => "excluded by a fixed `reconcile-since`, or by an earlier repair",
+            Self::Abandoned => "given up by an operator, who has ended the wait",
         })
     }
 }
@@ -151,7 +156,7 @@ pub struct Totals {
     pub unknown: u64,
     /// See [`Kind::Unapplied`].
     pub unapplied: u64,
-    /// Received, and not handled yet. Not a difference.
+    /// Received, and not handled yet, for example because it waits for its predecessor. Not a difference.
     pub waiting: u64,
     /// Received, and skipped or dismissed by an operator. Not a difference.
     pub dismissed: u64,

@@ -1,5 +1,7 @@
 //! What the schedules of an inbox report, for the repair that an alert asks for.
 
+use chrono::{DateTime, Utc};
+
 use super::coverage::Coverage;
 use super::pair::{InboxIdentity, Sighting};
 use super::progress::Progress;
@@ -19,6 +21,8 @@ pub(crate) struct Reported {
     pub(crate) possibly_missing: Option<Selection>,
     /// One for each schedule that has stored it.
     pub(crate) coverages: Vec<Coverage>,
+    /// The earliest of their fixed starts, if each has one.
+    pub(crate) fixed_start: Option<DateTime<Utc>>,
     /// Either side has a server that no full comparison has seen, so other messages may be missing too.
     pub(crate) has_unseen_server: bool,
 }
@@ -38,8 +42,19 @@ pub(crate) async fn reported(outbox: &Store, sighting: &Sighting) -> Result<Repo
     Ok(Reported {
         possibly_missing: schedules.iter().map(Progress::possibly_missing).reduce(union).filter(|_| has_verdict),
         coverages: schedules.iter().filter_map(|progress| progress.coverage.clone()).collect(),
+        fixed_start: fixed_start(&schedules),
         has_unseen_server: !schedules.iter().all(|progress| progress.has_compared_all_on(servers)),
     })
+}
+
+/// Nobody has asked for a default schedule, so one without a start does not undo that of another.
+fn fixed_start(schedules: &[Progress]) -> Option<DateTime<Utc>> {
+    let starts = schedules.iter().filter_map(|progress| {
+        let start = progress.coverage.as_ref()?.since;
+        (start.is_some() || progress.first_run_at.is_none()).then_some(start)
+    });
+    // `None` is the lowest.
+    starts.min().flatten()
 }
 
 fn union(mut one: Selection, other: Selection) -> Selection {

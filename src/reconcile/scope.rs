@@ -26,6 +26,10 @@ pub struct Scope {
     pub since: Option<Moment>,
     /// How long a sent message may take to arrive. The default is 5 minutes.
     pub older_than: Duration,
+    /// A fixed `reconcile-since`. The consumer is not meant to get older messages that it lacks.
+    pub(crate) excluded_before: Option<DateTime<Utc>>,
+    /// Overrides that, the acknowledged discards, and the exclusions of earlier repairs.
+    pub(crate) includes_excluded: bool,
 }
 
 impl Default for Scope {
@@ -38,6 +42,8 @@ impl Default for Scope {
             event_types: BTreeSet::new(),
             since: None,
             older_than: Duration::from_mins(5),
+            excluded_before: None,
+            includes_excluded: false,
         }
     }
 }
@@ -51,6 +57,11 @@ pub(super) struct Period {
 }
 
 impl Scope {
+    /// Whether the fixed start rules out what was created or recorded at this time.
+    pub(super) fn excludes(&self, time: DateTime<Utc>) -> bool {
+        !self.includes_excluded && self.excluded_before.is_some_and(|start| time < start)
+    }
+
     pub(super) fn period(&self, now: DateTime<Utc>) -> Period {
         let since = self.since.map_or(DateTime::<Utc>::MIN_UTC, |since| since.resolve(now));
         Period { since, settled: Moment::Ago(self.older_than).resolve(now) }

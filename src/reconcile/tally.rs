@@ -14,6 +14,8 @@ pub(super) struct Tally {
     pub(super) totals: Totals,
     /// Whether the consumer has any record of this source.
     pub(super) has_records: bool,
+    /// The missing messages that the inbox waits for.
+    pub(super) awaited: u64,
     /// Missing messages that are recorded under another source, and the first such source.
     under_other_source: Option<(u64, String)>,
     /// Messages that were skipped after an unconfirmed send, and the first of them.
@@ -24,6 +26,7 @@ pub(super) struct Tally {
 const fn verdict(origin: Origin, state: State) -> Result<Option<Kind>, Reason> {
     match (origin, state) {
         (Origin::Unknown, _) => Ok(Some(Kind::Unknown)),
+        (Origin::Older, _) => Err(Reason::Filtered),
         (_, State::Late) => Ok(Some(Kind::Late)),
         (_, State::Gated) => Ok(Some(Kind::Gated)),
         (_, State::Unapplied) => Ok(Some(Kind::Unapplied)),
@@ -40,15 +43,20 @@ const fn verdict(origin: Origin, state: State) -> Result<Option<Kind>, Reason> {
 impl Tally {
     pub(super) fn add(&mut self, messages: impl Iterator<Item = (Candidate, Lookup)>) -> Vec<Difference> {
         let mut differences: Vec<Difference> = Vec::new();
-        for (Candidate { aggregate_id, id, origin, excuse, .. }, Lookup { state, other_source, .. }) in messages {
+        for (candidate, Lookup { state, other_source, .. }) in messages {
+            let Candidate { aggregate_id, id, origin, excuse, is_awaited, .. } = candidate;
             if origin == Origin::Exempt(Reason::Skipped) && matches!(state, State::Applied | State::Waiting) {
                 self.skipped_but_received.get_or_insert((0, id)).0 += 1;
             }
+
+            let excuse = excuse.filter(|_| !is_awaited && origin != Origin::Older);
             if let (Some(reason), State::Absent | State::Overtaken) = (excuse, state) {
                 self.totals.pass_over(reason);
                 continue;
             }
+
             let Some(kind) = self.count(origin, state) else { continue };
+            self.awaited += u64::from(is_awaited && kind == Kind::Missing);
             if let (Kind::Missing, Some(source)) = (kind, other_source) {
                 self.under_other_source.get_or_insert((0, source)).0 += 1;
             }

@@ -5,6 +5,8 @@
 //!
 //! The next run finds that resend by its destination, `inbox:SCHEMA@restored-SOURCE`.
 
+use std::collections::BTreeSet;
+
 use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 
@@ -16,6 +18,8 @@ use super::local::Local;
 use super::report::BackfillReport;
 use super::request::Mandate;
 use super::survey::Question;
+use crate::message::MessageId;
+use crate::model::moment::Moment;
 use crate::model::target::HoldKind;
 use crate::publisher::routes::Routes;
 use crate::reconcile::{Observation, Parties, Standing};
@@ -30,6 +34,15 @@ use crate::{operator, registry, resend};
 
 const MAX_HOLDS: u32 = 1_000;
 
+/// How much a backfill may do while its questions are open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    All,
+    /// It completes the aggregates that wait through a queue, since no answer could change what those need.
+    Waiting,
+    Nothing,
+}
+
 #[derive(Debug)]
 pub(super) struct Backfill {
     pub(super) link: Link,
@@ -37,6 +50,8 @@ pub(super) struct Backfill {
     began_at: DateTime<Utc>,
     /// The latest one.
     pub(super) comparison: Comparison,
+    /// The waits that it is judged by. Later ones come and go with live traffic.
+    pub(super) awaited_at_start: BTreeSet<MessageId>,
     /// Set if another shard would have to go first, and cannot.
     pub(super) awaited_shards: Option<String>,
     /// A resend of an earlier run, until this run has completed it.
@@ -56,7 +71,7 @@ pub(super) struct Backfill {
 impl Backfill {
     /// Changes nothing.
     pub(super) async fn plan(
-        link: Link,
+        mut link: Link,
         inbox: &Local,
         backup_time: Option<DateTime<Utc>>,
         stop: &CancellationToken,
@@ -79,6 +94,10 @@ impl Backfill {
             }
         }
 
+        // A duration would leave out more with each reading, and so cut aggregates that no plan has shown.
+        link.filter.since = since.map(Moment::At);
+
+        link.read_waits().await?;
         let comparison = link.compare(began_at, stop).await?;
         let report = BackfillReport {
             producer: link.peer.clone(),
@@ -87,14 +106,17 @@ impl Backfill {
             destinations: comparison.survey.destinations(),
             left_out: comparison.survey.left_out(),
             missing: comparison.survey.counts().lacking(),
+            to_exclude: comparison.survey.exclusions().len() as u64,
             is_blocked: false,
             resumes,
             resent: 0,
+            excluded: 0,
         };
 
         let mut backfill = Self {
             link,
             began_at,
+            awaited_at_start: comparison.survey.awaited().map(|(id, _)| id).collect(),
             comparison,
             awaited_shards: None,
             interrupted: resumes,
@@ -122,16 +144,44 @@ impl Backfill {
     }
 
     pub(super) fn questions(&self) -> Vec<Question> {
-        let mut questions = self.link.questions(&self.comparison.survey);
-        questions
-            .extend(self.list.as_ref().and_then(|list| list.question(&self.link, self.comparison.survey.discarded())));
+        let (link, survey) = (&self.link, &self.comparison.survey);
+        let mut questions = link.questions(survey);
+        questions.extend(self.list.as_ref().and_then(|list| list.question(link, survey.discarded())));
+        questions.extend(self.cut_question());
+        questions.extend(survey.hidden_loss(&link.syntax).filter(|_| !link.overrides.allows_gaps));
+
         // Nothing blocks a resend that has begun, and the gaps that it has left mean nothing.
         questions.retain(|question| !question.blocks || self.interrupted.is_none());
         questions
     }
 
-    pub(super) fn has_blocking_question(&self) -> bool {
-        self.questions().iter().any(|question| question.blocks)
+    fn cut_question(&self) -> Option<Question> {
+        self.comparison.survey.cut_question(&self.link.syntax).filter(|_| !self.link.overrides.allows_gaps)
+    }
+
+    pub(super) fn extent(&self) -> Extent {
+        if !self.questions().iter().any(|question| question.blocks) {
+            return Extent::All;
+        }
+
+        // A restored inbox must answer first, since even its list of event types is in doubt.
+        let link = &self.link;
+        let is_reliable = !self.comparison.survey.is_unreliable(&link.syntax) && self.cut_question().is_none();
+        if link.is_repair && is_reliable && !link.waits.aggregates().is_empty() {
+            Extent::Waiting
+        } else {
+            Extent::Nothing
+        }
+    }
+
+    /// Tells the messages that it stores, or would store if it could do anything.
+    pub(super) fn selection(&self) -> impl Fn(Observation<'_>) -> bool {
+        let (survey, extent) = (&self.comparison.survey, self.extent());
+        move |observation| match (observation.standing, extent) {
+            (Standing::Absent { .. }, Extent::Waiting) => survey.completes_wait(observation),
+            (Standing::Absent { .. }, Extent::All | Extent::Nothing) => survey.is_meant(observation.message),
+            _ => false,
+        }
     }
 
     /// Whether a message in flight on a direct route may have gone to the lost database, without being owed.
@@ -141,6 +191,7 @@ impl Backfill {
     }
 
     pub(super) async fn compare(&mut self, stop: &CancellationToken) -> Result<(), RestoreError> {
+        self.link.read_waits().await?;
         self.comparison = self.link.compare(self.began_at, stop).await?;
         Ok(())
     }
@@ -164,12 +215,13 @@ impl Backfill {
         };
 
         let (mut draft, mut reconciliation) = (draft.map_err(at(subject))?, self.link.start().await?);
+        let is_selected = self.selection();
 
         loop {
             let mut batch = Vec::new();
-            let select = |Observation { message, standing }: Observation<'_>| {
-                if matches!(standing, Standing::Absent { .. }) && survey.is_meant(message) {
-                    batch.push((message.aggregate_id.clone(), message.id));
+            let select = |observation: Observation<'_>| {
+                if is_selected(observation) {
+                    batch.push((observation.message.aggregate_id.clone(), observation.message.id));
                 }
             };
 

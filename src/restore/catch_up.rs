@@ -17,7 +17,7 @@ use futures::future::try_join_all;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::backfill::Backfill;
+use super::backfill::{Backfill, Extent};
 use super::error::{RestoreError, at};
 use super::request::Mandate;
 use crate::consumers::Consumer;
@@ -55,7 +55,7 @@ impl Backfill {
     ) -> Result<bool, RestoreError> {
         let survey = &self.comparison.survey;
         let Some(consumer) = survey.expectation().record().cloned() else { return Ok(false) };
-        if self.has_blocking_question() {
+        if self.extent() != Extent::All {
             return Ok(false);
         }
 

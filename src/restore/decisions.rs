@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 
-use super::backfill::Backfill;
+use super::backfill::{Backfill, Extent};
 use super::link::{Comparison, Link};
 use super::report::{Decision, Topic, listed};
+use super::waits;
 use crate::consumers::Consumer;
 use crate::model::locator::{Locator, option};
 use crate::reconcile::{Reason, Totals};
@@ -36,7 +37,11 @@ pub(super) fn of_selection(backfill: &Backfill) -> Vec<Decision> {
         );
         (Topic::Moved, text)
     });
-    about(&backfill.link, questions.chain(moved))
+
+    // With `--allow-gaps` it is no question any more, so the inbox may resume. It still lacks those messages.
+    let link = &backfill.link;
+    let accepted_loss = backfill.comparison.survey.hidden_loss(&link.syntax).filter(|_| link.overrides.allows_gaps);
+    about(link, questions.chain(moved).chain(accepted_loss.map(|loss| (Topic::LeftOut, loss.text))))
 }
 
 /// The producer has purged messages that were sent `before` this time.
@@ -92,8 +97,8 @@ pub(super) fn doubts(link: &Link, Comparison { totals, .. }: &Comparison) -> Vec
 pub(super) fn of_plan(backfill: &Backfill) -> Vec<Decision> {
     let overtaken = backfill.comparison.survey.counts().overtaken;
     let text = format!(
-        "newer messages have arrived since the restore, so {overtaken} of the lost ones will be gates: stop its \
-         receivers, or hold its direct route, so that no more are overtaken"
+        "newer messages have arrived since the restore, so {overtaken} of the lost ones will be gates if a later \
+         one is tried first: stop its receivers, or hold its direct route, so that no more are overtaken"
     );
     about(&backfill.link, (overtaken > 0).then_some((Topic::Late, text)))
 }
@@ -101,7 +106,8 @@ pub(super) fn of_plan(backfill: &Backfill) -> Vec<Decision> {
 /// What an inbox still lacks after its backfill, and what waits in it.
 pub(super) fn of_inbox(backfill: &Backfill) -> Vec<Decision> {
     let Comparison { survey, totals, .. } = &backfill.comparison;
-    let missing = if backfill.report.is_blocked { 0 } else { survey.counts().missing };
+    let is_blocked = backfill.report.is_blocked || backfill.extent() != Extent::All;
+    let missing = if is_blocked { 0 } else { survey.counts().missing };
     let unsent = format!(
         "attempted by the producer, but not recorded as sent, so they can still be lost as duplicates: repeat this \
          command once they are sent. {} shows what stops them",
@@ -113,10 +119,8 @@ pub(super) fn of_inbox(backfill: &Backfill) -> Vec<Decision> {
     ]);
     let lost = lost(&backfill.link);
     let unknown = format!("in the inbox, but the producer has lost them too, or a copy of it sent them: {lost}");
-    about(
-        &backfill.link,
-        open.chain(stuck(totals, &backfill.link)).chain(counted([(Topic::Unknown, totals.unknown, &*unknown)])),
-    )
+    let open = open.chain(stuck(totals, &backfill.link)).chain(counted([(Topic::Unknown, totals.unknown, &*unknown)]));
+    [about(&backfill.link, open), waits::of_result(backfill)].concat()
 }
 
 /// What makes the comparison with a consumer doubtful.
@@ -257,7 +261,7 @@ pub(super) fn owed(link: &Link, comparison: &Comparison) -> Option<String> {
 /// What a repair of the reported messages has not read.
 pub(super) fn only_reported(link: &Link) -> Option<String> {
     let compared = if link.histories.is_some() {
-        "only the aggregates that lack a reported or a recent message were compared"
+        "only the aggregates that lack a reported, an awaited or a recent message were compared"
     } else if link.scheduled.as_ref()?.is_limited() {
         "only the types and the period of the schedule were compared"
     } else {
@@ -269,20 +273,13 @@ pub(super) fn only_reported(link: &Link) -> Option<String> {
 /// Both choices for the messages that an inbox discarded before it took their type.
 pub(super) fn once_discarded(link: &Link, Comparison { once_discarded, .. }: &Comparison) -> Option<String> {
     let count: u64 = once_discarded.values().sum();
-    let way_out = if link.is_repair {
-        let acknowledge = link.consumer_locator.command("acknowledge --event-type=NAME --reason TEXT");
-        format!("run {acknowledge} for each type that is not acknowledged yet, and repair with --reported")
-    } else {
-        let (since, place) = (link.syntax.key("since"), link.syntax.place());
-        format!("add {since} to {place}, which leaves out the older messages of every type")
-    };
-
+    let acknowledge = link.consumer_locator.command("acknowledge --event-type=NAME --reason TEXT");
     let text = format!(
         "{count} of the missing messages are from a time when the inbox discarded their type ({}). If it needs them, \
-         let this repair store them. If not, {way_out}",
+         let this repair store them. If not, first run {acknowledge} for each type",
         listed(once_discarded.keys()),
     );
-    (count > 0).then(|| format!("{}: {text}", link.subject))
+    (count > 0 && !link.overrides.includes_excluded).then(|| format!("{}: {text}", link.subject))
 }
 
 /// A repair does not wait for the producer.
@@ -333,15 +330,21 @@ pub(super) fn left_out(backfill: &Backfill) -> Vec<String> {
          any of them, give an earlier time",
         backfill.link.syntax.key("since")
     );
+    let not_compared = |reason| totals.not_compared.get(&reason).copied().unwrap_or(0);
     let notes = [
         (survey.counts().erased, "of the messages that it lacks were erased at the producer, and are left out"),
-        (totals.not_compared.get(&Reason::Filtered).copied().unwrap_or(0) - discarded, &older),
+        (not_compared(Reason::Filtered) - discarded, &older),
         (survey.unwanted(), "of the messages that it lacks have a type that you have not named, and are left out"),
         (discarded, &discarded_types),
         (
-            totals.not_compared.get(&Reason::Acknowledged).copied().unwrap_or(0),
+            not_compared(Reason::Acknowledged),
             "of the messages were discarded, and are left out because their type is acknowledged. To store them, \
-             leave out --reported",
+             add --include-excluded",
+        ),
+        (
+            not_compared(Reason::Excluded),
+            "of the messages that it lacks are excluded by a fixed `reconcile-since` or by an earlier repair. To \
+             store them, add --include-excluded",
         ),
     ];
     let notes = notes.into_iter().filter(|(count, _)| *count > 0);

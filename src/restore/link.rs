@@ -1,18 +1,20 @@
 //! An outbox and one of its consumers, of which at least one was restored.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 
 use super::error::{RestoreError, at};
-use super::request::Filter;
+use super::request::{Filter, Overrides};
 use super::survey::{Question, Survey};
 use super::syntax::Syntax;
 use crate::message::MessageId;
 use crate::model::event_type::unversioned;
 use crate::model::locator::Locator;
+use crate::reconcile::waits::Waits;
 use crate::reconcile::{
     Coverage, Description, Difference, FileLink, Histories, Kind, Observation, ReconcileError, Reconciliation, Scope,
     SettingNames, Standing, Totals, Written,
@@ -45,6 +47,11 @@ pub(super) struct Link {
     pub(super) scheduled: Option<ScheduledScope>,
     /// Set if only these aggregates are compared.
     pub(super) histories: Option<Histories>,
+    /// A fixed `reconcile-since`, of the file or of the running schedules.
+    pub(super) excluded_before: Option<DateTime<Utc>>,
+    pub(super) overrides: Overrides,
+    /// As of the last [`read_waits`](Self::read_waits).
+    pub(super) waits: Arc<Waits>,
 }
 
 /// What the schedules of a link expect the inbox to have.
@@ -86,6 +93,8 @@ impl Link {
             consumer: self.marks_name.clone(),
             since: self.filter.since,
             older_than: Duration::ZERO,
+            excluded_before: self.excluded_before,
+            includes_excluded: self.overrides.includes_excluded,
             ..Scope::default()
         };
         let description = Description {
@@ -96,14 +105,27 @@ impl Link {
         let names = self.setting_names();
         let started = Reconciliation::start_described(&self.producer, &self.consumer, scope, description, names).await;
 
-        let mut reconciliation = started.map_err(|error| self.failed(&error))?;
-        if self.scheduled.is_some() {
-            reconciliation = reconciliation.excusing_acknowledged().await.map_err(|error| self.failed(&error))?;
-        }
+        let mut reconciliation = started.map_err(|error| self.failed(&error))?.observing_older();
         if let Some(histories) = &self.histories {
             reconciliation = reconciliation.of_histories(histories.clone());
         }
         Ok(if self.is_repair { reconciliation.observing_holds() } else { reconciliation })
+    }
+
+    /// Call it before a comparison, which then shows whether an awaited message has arrived since.
+    pub(super) async fn read_waits(&mut self) -> Result<(), RestoreError> {
+        if self.has_inbox {
+            let waits = Box::pin(Waits::read(&self.producer, &self.consumer, &self.source)).await;
+            self.waits = Arc::new(waits.map_err(|error| self.failed(&error))?);
+        }
+        Ok(())
+    }
+
+    /// Whatever the schedules cover, an aggregate that waits needs all of its messages.
+    fn is_in_scope(&self, message: &Written) -> bool {
+        self.scheduled.as_ref().is_none_or(|scope| scope.includes(message))
+            || self.waits.get(message).is_some()
+            || self.waits.aggregates().contains(&message.aggregate_id) && self.waits.shows_meant(message)
     }
 
     pub(super) fn questions(&self, survey: &Survey) -> Vec<Question> {
@@ -132,7 +154,7 @@ impl Link {
         }
 
         let observe_in_scope = |observation: Observation<'_>| {
-            if self.scheduled.as_ref().is_none_or(|scope| scope.includes(observation.message)) {
+            if self.is_in_scope(observation.message) {
                 observe(observation);
             }
         };
@@ -155,10 +177,11 @@ impl Link {
         stop: &CancellationToken,
     ) -> Result<Comparison, RestoreError> {
         let mut reconciliation = self.start().await?;
-        let mut survey = Survey::new(&self.filter, reconciliation.expectation().clone(), began_at);
+        let expectation = reconciliation.expectation().clone();
+        let mut survey = Survey::new(&self.filter, expectation, Arc::clone(&self.waits), began_at);
         survey.judges_only_sent = self.is_repair;
         survey.expect_event_types(&reconciliation.listed_event_types());
-        let discards = reconciliation.past_discards().await.map_err(|error| self.failed(&error))?;
+        let discards = reconciliation.past_discards().clone();
 
         let mut unknown = BTreeMap::new();
         let mut once_discarded = BTreeMap::<_, u64>::new();

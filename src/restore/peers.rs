@@ -1,6 +1,7 @@
 //! Connects to the other services, and pairs them with the restored inboxes and outboxes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::error::{RestoreError, at};
 use super::link::Link;
@@ -39,7 +40,7 @@ pub(super) async fn producers(request: &Request, locals: &[Local]) -> Result<Vec
                     other.peer, peer.name, locals[index].subject
                 )));
             }
-            links.push(inbound(peer, (&store, &source), locals, index));
+            links.push(inbound(request, peer, (&store, &source), locals, index));
         }
     }
 
@@ -59,7 +60,7 @@ pub(super) async fn producers(request: &Request, locals: &[Local]) -> Result<Vec
                         "--producer own,url-env=DATABASE_URL,schema={schema},inbox={}",
                         locals[index].report.schema
                     )),
-                    ..inbound(&own(outbox), (&outbox.store, source), locals, index)
+                    ..inbound(request, &own(outbox), (&outbox.store, source), locals, index)
                 });
             }
         }
@@ -77,11 +78,12 @@ fn own(outbox: &Local) -> Peer {
         source: None,
         marks_name: None,
         filter: Filter::default(),
+        excluded_before: None,
         file: None,
     }
 }
 
-fn inbound(peer: &Peer, (store, source): (&Store, &str), locals: &[Local], index: usize) -> Link {
+fn inbound(request: &Request, peer: &Peer, (store, source): (&Store, &str), locals: &[Local], index: usize) -> Link {
     let inbox = &locals[index];
     let has_choice = locals.iter().filter(|local| local.is_inbox()).count() > 1;
     let choice = if has_choice { format!(",inbox={}", inbox.report.schema) } else { String::new() };
@@ -102,6 +104,9 @@ fn inbound(peer: &Peer, (store, source): (&Store, &str), locals: &[Local], index
         is_repair: false,
         scheduled: None,
         histories: None,
+        excluded_before: peer.excluded_before,
+        overrides: request.overrides,
+        waits: Arc::default(),
     }
 }
 
@@ -179,6 +184,9 @@ pub(super) async fn consumers(request: &Request, locals: &[Local]) -> Result<Vec
             is_repair: false,
             scheduled: None,
             histories: None,
+            excluded_before: peer.excluded_before,
+            overrides: request.overrides,
+            waits: Arc::default(),
         });
     }
     Ok(links)

@@ -9,21 +9,26 @@
 //!
 //! It judges only the messages that were done when it began, so live traffic does not affect its result.
 //!
+//! It completes the aggregates that wait through a queue even while a question about other messages is open.
+//!
 //! It can compare only the aggregates that a schedule has [reported](super::reported). But a message that is stored in
 //! the wrong inbox cannot be taken back, so if those few leave any doubt, it compares all.
+
+use std::collections::BTreeSet;
 
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use super::backfill::Backfill;
+use super::backfill::{Backfill, Extent};
 use super::error::{RestoreError, at};
 use super::link::{Comparison, Link};
 use super::local::Local;
 use super::report::{BackfillReport, Decision, Topic};
 use super::request::{Mandate, Request};
 use super::syntax::Syntax;
-use super::{Restore, decisions, peers, reported};
+use super::{Restore, decisions, peers, reported, waits};
+use crate::reconcile::absent::awaited_counts;
 use crate::reconcile::{Difference, Kind, Observation, Reason, Standing};
 use crate::resend::Wait;
 use crate::resend::records::Resend;
@@ -33,7 +38,11 @@ const MAX_LISTED: usize = 100;
 
 /// The repair of one inbox.
 #[derive(Debug)]
-pub(crate) struct Repair(Restore);
+pub(crate) struct Repair {
+    restore: Restore,
+    /// The sources that the inbox waits for, although the request has no producer for them.
+    other_sources: BTreeSet<String>,
+}
 
 /// A plan, or a result. Its texts contain names from the databases: escape them.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -51,7 +60,7 @@ pub(crate) struct RepairedRoute {
     pub(crate) compared: u64,
     /// Owed messages that are left, since they are held.
     pub(crate) held: u64,
-    /// Missing messages that are going to arrive late.
+    /// Missing messages behind a later one that does not wait for them.
     pub(crate) overtaken: u64,
     /// Gates that have arrived late.
     pub(crate) late: u64,
@@ -65,8 +74,13 @@ impl RepairReport {
         self.backfills.iter().filter(|it| !it.backfill.is_blocked).map(|it| it.backfill.missing).sum()
     }
 
+    /// How many waits the plan ends without their message.
+    pub(crate) fn to_exclude(&self) -> u64 {
+        self.backfills.iter().filter(|it| !it.backfill.is_blocked).map(|it| it.backfill.to_exclude).sum()
+    }
+
     pub(crate) fn has_work(&self) -> bool {
-        self.to_store() > 0 || self.backfills.iter().any(|it| it.backfill.resumes.is_some())
+        self.to_store() + self.to_exclude() > 0 || self.backfills.iter().any(|it| it.backfill.resumes.is_some())
     }
 
     /// Adds what an earlier pass of the same repair has found and stored.
@@ -74,6 +88,8 @@ impl RepairReport {
         for (route, earlier) in self.backfills.iter_mut().zip(&earlier.backfills) {
             route.backfill.missing += earlier.backfill.resent;
             route.backfill.resent += earlier.backfill.resent;
+            route.backfill.to_exclude += earlier.backfill.excluded;
+            route.backfill.excluded += earlier.backfill.excluded;
             route.backfill.resumes = route.backfill.resumes.or(earlier.backfill.resumes);
         }
         self
@@ -94,7 +110,8 @@ impl Repair {
 
         let mut backfills = Vec::new();
         for link in peers::producers(&request, &locals).await? {
-            let link = Link { syntax: Syntax::Options, is_repair: true, ..link };
+            let mut link = Link { syntax: Syntax::Options, is_repair: true, ..link };
+            reported::adopt_fixed_start(&mut link, declared_inbox).await?;
             backfills.push(if only_reported {
                 Box::pin(plan_reported(link, &locals[0], declared_inbox, stop)).await?
             } else {
@@ -102,9 +119,15 @@ impl Repair {
             });
         }
 
-        let mut repair = Self(Restore { request, locals, unreachable: Vec::new(), backfills, consumers: Vec::new() });
+        let mut other_sources = awaited_sources(&locals[0]).await?;
+        other_sources.retain(|source| {
+            !request.ignored_sources.contains(source) && backfills.iter().all(|it| it.link.source != *source)
+        });
+
+        let restore = Restore { request, locals, unreachable: Vec::new(), backfills, consumers: Vec::new() };
+        let mut repair = Self { restore, other_sources };
         let has_moves = repair.has_moves(stop).await?;
-        if has_moves && repair.0.backfills.len() > 1 {
+        if has_moves && repair.restore.backfills.len() > 1 {
             // The former shard's schedule may not report the aggregate, although its messages must arrive first.
             Box::pin(repair.replan("an aggregate may have moved between shards", stop)).await?;
         }
@@ -115,7 +138,7 @@ impl Repair {
 
     /// Whether it has planned only the reported aggregates, although a new server may have lost others too.
     pub(crate) fn needs_second_pass(&self) -> bool {
-        self.0.backfills.iter().any(|Backfill { link, .. }| {
+        self.restore.backfills.iter().any(|Backfill { link, .. }| {
             link.histories.is_some() && link.scheduled.as_ref().is_some_and(|scope| scope.has_unseen_server)
         })
     }
@@ -129,18 +152,18 @@ impl Repair {
 
     /// Plans each backfill anew, for all aggregates.
     async fn replan(&mut self, reason: &str, stop: &CancellationToken) -> Result<(), RestoreError> {
-        for Backfill { link, .. } in std::mem::take(&mut self.0.backfills) {
-            self.0.backfills.push(plan_all(link, &self.0.locals[0], reason, stop).await?);
+        for Backfill { link, .. } in std::mem::take(&mut self.restore.backfills) {
+            self.restore.backfills.push(plan_all(link, &self.restore.locals[0], reason, stop).await?);
         }
         Ok(())
     }
 
     /// Whether a plan for only some aggregates is affected by a move between shards.
     async fn has_moves(&self, stop: &CancellationToken) -> Result<bool, RestoreError> {
-        if self.0.backfills.iter().all(|backfill| backfill.link.histories.is_none()) {
+        if self.restore.backfills.iter().all(|backfill| backfill.link.histories.is_none()) {
             return Ok(false);
         }
-        for backfill in &self.0.backfills {
+        for backfill in &self.restore.backfills {
             if has_moved_here(backfill, stop).await? {
                 return Ok(true);
             }
@@ -150,7 +173,7 @@ impl Repair {
 
     /// Checks the planned backfills against each other, and describes them.
     async fn complete_plan(&mut self, has_moves: bool, stop: &CancellationToken) -> Result<RepairReport, RestoreError> {
-        let Restore { locals, backfills, .. } = &mut self.0;
+        let Restore { locals, backfills, .. } = &mut self.restore;
         backfills.iter().try_for_each(ensure_no_wait)?;
         if has_moves || backfills.iter().any(|backfill| backfill.link.histories.is_none()) {
             locals[0].read_senders().await?;
@@ -162,13 +185,13 @@ impl Repair {
                 backfill.report.missing = 0;
             }
         }
-        self.0.order_shards(stop).await?;
+        self.restore.order_shards(stop).await?;
 
         let mut report = self.report(|_| Vec::new());
         if !report.has_work() {
             report = self.report(judge_result);
         }
-        for (route, backfill) in report.backfills.iter_mut().zip(&self.0.backfills) {
+        for (route, backfill) in report.backfills.iter_mut().zip(&self.restore.backfills) {
             route.differences = first_missing(backfill, stop).await?;
         }
         Ok(report)
@@ -183,35 +206,39 @@ impl Repair {
         count_paid: impl FnMut(u64),
     ) -> Result<RepairReport, RestoreError> {
         // The operator may have taken long to confirm.
-        for backfill in &mut self.0.backfills {
+        for backfill in &mut self.restore.backfills {
             backfill.read_route().await?;
             ensure_no_wait(backfill)?;
         }
-        Box::pin(self.0.backfill(mandate, stop, observe, count_paid)).await?;
+        Box::pin(self.restore.backfill(mandate, stop, observe, count_paid)).await?;
+
+        let awaited = awaited_sources(&self.restore.locals[0]).await?;
+        self.other_sources.retain(|source| awaited.contains(source));
         Ok(self.report(judge_result))
     }
 
     pub(crate) async fn close(self) {
-        self.0.close().await;
+        self.restore.close().await;
     }
 
     /// `judge` adds what is left of a backfill.
     fn report(&mut self, judge: fn(&Backfill) -> Vec<Decision>) -> RepairReport {
-        self.0.mark_blocked();
+        self.restore.mark_blocked();
         let mut report = RepairReport::default();
 
-        for backfill in &self.0.backfills {
+        for backfill in &self.restore.backfills {
             let Backfill { link, comparison, .. } = backfill;
             report.backfills.push(RepairedRoute {
                 backfill: backfill.report.clone(),
                 compared: comparison.totals.compared,
                 held: comparison.survey.counts().held,
-                overtaken: comparison.survey.counts().overtaken,
+                overtaken: if backfill.extent() == Extent::Waiting { 0 } else { comparison.survey.counts().overtaken },
                 late: comparison.totals.late,
                 differences: Vec::new(),
             });
 
             report.decisions.extend(decisions::of_selection(backfill));
+            report.decisions.extend(waits::of_gone(link, &comparison.survey));
             report.decisions.extend(judge(backfill));
             report.decisions.extend(decisions::of_held_predecessors(link, comparison));
 
@@ -224,12 +251,28 @@ impl Repair {
             report.notes.extend(decisions::doubts(link, comparison));
         }
 
+        report.decisions.extend(waits::of_other_sources(&self.restore.locals[0].subject, &self.other_sources));
         report
     }
 }
 
 async fn plan_backfill(link: Link, inbox: &Local, stop: &CancellationToken) -> Result<Backfill, RestoreError> {
-    Ok(Box::pin(Backfill::plan(link, inbox, None, stop)).await?.trusting_its_event_types())
+    let mut backfill = Box::pin(Backfill::plan(link, inbox, None, stop)).await?.trusting_its_event_types();
+    if backfill.extent() == Extent::Waiting {
+        backfill.report.missing = Box::pin(count_selected(&backfill, stop)).await?;
+    }
+    Ok(backfill)
+}
+
+async fn count_selected(backfill: &Backfill, stop: &CancellationToken) -> Result<u64, RestoreError> {
+    let (mut reconciliation, is_selected) = (backfill.link.start().await?, backfill.selection());
+    let mut count = 0;
+    while backfill.link.step(&mut reconciliation, stop, |it| count += u64::from(is_selected(it))).await? {}
+    Ok(count)
+}
+
+async fn awaited_sources(inbox: &Local) -> Result<BTreeSet<String>, RestoreError> {
+    Ok(awaited_counts(&inbox.store, None).await.map_err(at(&inbox.subject))?.into_keys().collect())
 }
 
 /// Compares the aggregates that the producer's schedules have reported, and all if that does not suffice.
@@ -293,13 +336,13 @@ fn ensure_no_wait(backfill: &Backfill) -> Result<(), RestoreError> {
 async fn first_missing(backfill: &Backfill, stop: &CancellationToken) -> Result<Vec<Difference>, RestoreError> {
     let mut differences: Vec<Difference> = Vec::new();
     let mut room = MAX_LISTED.min(backfill.report.missing as usize);
-    let survey = &backfill.comparison.survey;
+    let (survey, is_selected) = (&backfill.comparison.survey, backfill.selection());
     let mut reconciliation = backfill.link.start().await?;
 
     while room > 0 {
-        let list = |Observation { message, standing }: Observation<'_>| {
-            let Standing::Absent { is_overtaken, .. } = standing else { return };
-            if room == 0 || !survey.is_meant(message) || !survey.may_be_lost(message) {
+        let list = |observation: Observation<'_>| {
+            let Observation { message, standing: Standing::Absent { is_overtaken, .. } } = observation else { return };
+            if room == 0 || !is_selected(observation) || !survey.may_be_lost(message) {
                 return;
             }
 

@@ -69,11 +69,15 @@ pub(crate) struct BackfillReport {
     pub(crate) left_out: BTreeSet<String>,
     /// When the plan was made.
     pub(crate) missing: u64,
+    /// The awaited messages that are left out on purpose, when the plan was made.
+    pub(crate) to_exclude: u64,
     /// Whether a decision prevents the backfill.
     pub(crate) is_blocked: bool,
     /// An interrupted resend, which is completed first.
     pub(crate) resumes: Option<i64>,
     pub(crate) resent: u64,
+    /// The waits that have ended without their message.
+    pub(crate) excluded: u64,
 }
 
 /// Something that the restore could not settle.
@@ -125,6 +129,9 @@ pub(crate) enum Topic {
     Unclear,
     Moved,
     Purged,
+    LeftOut,
+    Awaited,
+    Gone,
     Missing,
     Unsent,
     Held,
@@ -139,10 +146,12 @@ pub(crate) enum Topic {
 impl Topic {
     const fn action(self) -> Action {
         match self {
-            Self::NoProducer | Self::Unclear | Self::Moved | Self::Purged => Action::Answer,
+            Self::NoProducer | Self::Unclear | Self::Moved | Self::Purged | Self::LeftOut | Self::Awaited => {
+                Action::Answer
+            }
             Self::NoInbox | Self::ForeignSource | Self::Gap | Self::Unknown | Self::Ids => Action::Repair,
             Self::Late | Self::Gated | Self::Unapplied => Action::Review,
-            Self::Held | Self::Source => Action::Run,
+            Self::Held | Self::Source | Self::Gone => Action::Run,
             Self::Missing | Self::Unsent | Self::Replaying => Action::Wait,
         }
     }
@@ -164,6 +173,9 @@ impl From<Topic> for &str {
             Topic::Unclear => "unclear",
             Topic::Moved => "moved",
             Topic::Purged => "purged",
+            Topic::LeftOut => "left_out",
+            Topic::Awaited => "awaited",
+            Topic::Gone => "gone",
             Topic::Missing => "missing",
             Topic::Unsent => "unsent",
             Topic::Held => "held",

@@ -2,7 +2,7 @@
 //!
 //! A schedule chooses only the aggregates. It can count a message and not yet an earlier one of the same aggregate,
 //! as after a restore, and storing only the later one would break the order (P10). So each aggregate's whole
-//! history is compared.
+//! history is compared. An aggregate that waits is chosen too, whether or not a schedule has noticed its loss.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::error::{RestoreError, at};
 use super::link::{Link, ScheduledScope};
-use super::request::Filter;
 use crate::message::MessageId;
 use crate::reconcile::pair::Stores;
 use crate::reconcile::reported::{Reported, precedents, reported};
@@ -29,31 +28,44 @@ pub(super) async fn narrow(
     declared_inbox: Option<&str>,
     stop: &CancellationToken,
 ) -> Result<(), RestoreError> {
-    let stores = Stores { producer: link.producer.clone(), consumer: link.consumer.clone() };
-    let sighting = stores.look(declared_inbox).await.map_err(|error| link.failed(&error))?;
-    let Reported { possibly_missing, mut coverages, has_unseen_server } =
-        reported(&link.producer, &sighting).await.map_err(at(&link.subject))?;
+    let Reported { possibly_missing, mut coverages, has_unseen_server, .. } = schedules(link, declared_inbox).await?;
 
     for coverage in &mut coverages {
-        prefer_options(coverage, &link.filter);
+        prefer_options(coverage, link);
     }
     link.scheduled = Some(ScheduledScope { coverages, has_unseen_server });
 
     if let Some(selection) = possibly_missing {
+        link.read_waits().await?;
         link.histories = Some(Box::pin(choose_histories(link, selection, stop)).await?);
     }
     Ok(())
 }
 
-/// Each filter that the operator gives replaces the schedule's.
-fn prefer_options(coverage: &mut Coverage, options: &Filter) {
+/// Takes the fixed start from the running schedules, unless the file has one. A service can set it in its code.
+pub(super) async fn adopt_fixed_start(link: &mut Link, declared_inbox: Option<&str>) -> Result<(), RestoreError> {
+    if link.excluded_before.is_none() {
+        link.excluded_before = schedules(link, declared_inbox).await?.fixed_start;
+    }
+    Ok(())
+}
+
+async fn schedules(link: &Link, declared_inbox: Option<&str>) -> Result<Reported, RestoreError> {
+    let stores = Stores { producer: link.producer.clone(), consumer: link.consumer.clone() };
+    let sighting = stores.look(declared_inbox).await.map_err(|error| link.failed(&error))?;
+    reported(&link.producer, &sighting).await.map_err(at(&link.subject))
+}
+
+/// Each type that the operator gives replaces the schedule's. The link applies a start that all schedules share.
+fn prefer_options(coverage: &mut Coverage, link: &Link) {
+    let options = &link.filter;
     if !options.aggregate_types.is_empty() {
         coverage.aggregate_types.clear();
     }
     if !options.event_types.is_empty() {
         coverage.event_types.clear();
     }
-    if options.since.is_some() {
+    if link.overrides.includes_excluded || coverage.since == link.excluded_before {
         coverage.since = None;
     }
 }
@@ -65,6 +77,7 @@ async fn choose_histories(
 ) -> Result<Histories, RestoreError> {
     let reported = differing(link, link.start().await?.selecting(possibly_missing), stop).await?;
     let mut histories = Histories { aggregates: reported.aggregates, precedents: BTreeSet::new() };
+    histories.aggregates.extend(link.waits.awaited().values().map(|awaited| awaited.aggregate_id.clone()));
     let in_histories = differing(link, link.start().await?.of_histories(histories.clone()), stop).await?;
 
     // A precedent must be older than all that is missing. But the oldest absent message may be another consumer's.

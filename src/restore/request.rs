@@ -27,6 +27,16 @@ pub(crate) struct Request {
     pub(crate) ignored_schemas: BTreeSet<String>,
     /// The event types of each inbox that `outbox.toml` describes, by its schema.
     pub(crate) event_types: BTreeMap<String, Subscription>,
+    pub(crate) overrides: Overrides,
+}
+
+/// What a backfill does only if the operator says so.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Overrides {
+    /// It stores what a fixed start, an acknowledged discard or an earlier repair excludes.
+    pub(crate) includes_excluded: bool,
+    /// It stores an aggregate's later messages, although the operator's filter leaves out an earlier one.
+    pub(crate) allows_gaps: bool,
 }
 
 /// A service that sends to the restored database, or receives from it.
@@ -45,6 +55,8 @@ pub(crate) struct Peer {
     /// The name under which a consumer without an inbox deduplicates.
     pub(crate) marks_name: Option<String>,
     pub(crate) filter: Filter,
+    /// The outbox's fixed `reconcile-since`.
+    pub(crate) excluded_before: Option<DateTime<Utc>>,
     /// Set if `outbox.toml` connects it with the restored database.
     pub(crate) file: Option<FileLink>,
 }

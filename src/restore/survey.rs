@@ -2,22 +2,27 @@
 //!
 //! The [`Expectation`] says that, as far as the record of consumers and the file know. A message that is
 //! backfilled into the wrong inbox cannot be taken back. So any other counts only if the consumer has
-//! received some that went the same way. Anything else is a question for the operator.
+//! received some that went the same way, or [waits](Waits) for one. Anything else is a question for the operator.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 
+use self::order::Order;
 use super::report::listed;
 use super::request::Filter;
 use super::syntax::Syntax;
+use crate::message::MessageId;
 use crate::model::event_type::{covers, unversioned};
 use crate::model::locator::Locator;
+use crate::reconcile::waits::{Awaited, Waits};
 use crate::reconcile::{Expectation, Intent, Observation, Standing, UNRECORDED, Written, reaches};
 use crate::transport::Kind;
 use crate::transport::inbox::members;
 
 mod gaps;
+mod order;
 
 const MAX_STREAMS: usize = 100_000;
 
@@ -44,12 +49,15 @@ pub(super) struct Counts {
     pub(super) held: u64,
     /// Lost messages that a repair cannot store ahead of those. They do not count as `missing`.
     lost_behind_held: u64,
+    /// Lacking messages behind a later one, in aggregates that do not wait.
     pub(super) overtaken: u64,
     pub(super) erased: u64,
     /// When the first received message was sent, and when it was created.
     first_received: Option<(DateTime<Utc>, DateTime<Utc>)>,
     /// When the first missing message was sent.
     first_missing: Option<DateTime<Utc>>,
+    /// Of the missing messages that may be from before the consumer joined: the first time of sending, and of creation.
+    first_undated: Option<(DateTime<Utc>, DateTime<Utc>)>,
     last_missing_tried_at: Option<DateTime<Utc>>,
     last_missing_created_at: Option<DateTime<Utc>>,
     other_source: Option<String>,
@@ -58,6 +66,12 @@ pub(super) struct Counts {
 impl Counts {
     pub(super) const fn lacking(&self) -> u64 {
         self.missing + self.owed
+    }
+
+    fn add_undated(&mut self, message: &Written) {
+        let Some(sent_at) = message.done_at else { return };
+        let (first_sent_at, first_created_at) = self.first_undated.unwrap_or((sent_at, message.created_at));
+        self.first_undated = Some((first_sent_at.min(sent_at), first_created_at.min(message.created_at)));
     }
 }
 
@@ -84,6 +98,10 @@ pub(super) struct Question {
 pub(super) struct Survey {
     filter: Filter,
     expectation: Expectation,
+    waits: Arc<Waits>,
+    /// The awaited messages that have arrived since the waits were read.
+    arrived: BTreeSet<MessageId>,
+    order: Order,
     /// When the restore began, by the producer's clock.
     began_at: DateTime<Utc>,
     /// Whether a message that was still being sent at that time is left out.
@@ -103,13 +121,16 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    pub(super) fn new(filter: &Filter, expectation: Expectation, began_at: DateTime<Utc>) -> Self {
+    pub(super) fn new(filter: &Filter, expectation: Expectation, waits: Arc<Waits>, began_at: DateTime<Utc>) -> Self {
         let mut unused = filter.clone();
         // A consumer can be recorded before any message has gone to it.
         unused.destinations.retain(|name| !expectation.record().is_some_and(|record| record.is_named(name)));
         Self {
             filter: filter.clone(),
             expectation,
+            waits,
+            arrived: BTreeSet::new(),
+            order: Order::default(),
             began_at,
             judges_only_sent: false,
             streams: BTreeMap::new(),
@@ -128,12 +149,17 @@ impl Survey {
     }
 
     pub(super) fn add(&mut self, Observation { message, standing }: Observation<'_>) {
-        if self.streams.len() + self.unsent.len() + self.discarded.len() >= MAX_STREAMS {
+        if self.streams.len() + self.unsent.len() + self.discarded.len() + self.order.len() >= MAX_STREAMS {
             self.has_overflowed = true;
             return;
         }
 
         let stream = self.stream(message);
+        self.order.add(Observation { message, standing }, &stream, &self.waits);
+        if matches!(standing, Standing::Received | Standing::OlderReceived) && self.waits.get(message).is_some() {
+            self.arrived.insert(message.id);
+        }
+
         for name in members(&stream.destination).chain([stream.destination.as_str()]) {
             self.unused.destinations.remove(name);
         }
@@ -162,10 +188,15 @@ impl Survey {
                 } else {
                     counts.missing += 1;
                     counts.first_missing = earlier(counts.first_missing, message.done_at);
+                    if !had_joined(&self.waits, Observation { message, standing }) {
+                        counts.add_undated(message);
+                    }
                     counts.last_missing_tried_at = counts.last_missing_tried_at.max(tried_at);
                     counts.last_missing_created_at = counts.last_missing_created_at.max(Some(message.created_at));
                 }
-                counts.overtaken += u64::from(is_overtaken);
+                let waits =
+                    self.waits.get(message).is_some() || self.waits.aggregates().contains(&message.aggregate_id);
+                counts.overtaken += u64::from(is_overtaken && !waits);
                 counts.other_source = counts.other_source.take().or_else(|| other_source.map(str::to_owned));
             }
             Standing::Held => self.streams.entry(stream).or_default().held += 1,
@@ -174,14 +205,20 @@ impl Survey {
             Standing::Discarded => {
                 self.discarded.insert((stream, unversioned(&message.event_type).to_owned()));
             }
-            Standing::Unsent | Standing::Absent { .. } | Standing::LostBehindHeld => {}
+            Standing::Unsent
+            | Standing::Absent { .. }
+            | Standing::LostBehindHeld
+            | Standing::Excluded
+            | Standing::OlderReceived
+            | Standing::OlderAbsent => {}
         }
     }
 
-    /// Whether it was first tried before the restore began, or for a repair, was done by then.
+    /// Whether it was first tried before the restore began, or for a repair, was done by then, or is awaited.
     pub(super) fn may_be_lost(&self, message: &Written) -> bool {
         let sent_at = message.done_at.filter(|_| self.judges_only_sent);
         sent_at.or(message.first_tried_at).or(message.done_at).is_some_and(|time| time < self.began_at)
+            || message.done_at.is_some() && self.waits.get(message).is_some()
     }
 
     /// Whether an unfinished message can become done without reaching the consumer again. A direct route
@@ -195,14 +232,15 @@ impl Survey {
         let allows = |names: &BTreeSet<String>, name: &str| names.is_empty() || names.contains(name);
         let destination = message.queue.as_deref().unwrap_or(UNRECORDED);
         let may_be_filtered = destination.starts_with("sns:") || destination == UNRECORDED && message.done_at.is_some();
+        let is_shown = self.waits.shows_meant(message);
         let event_types = &self.filter.event_types;
         Stream {
             destination: destination.to_owned(),
             aggregate_type: message.aggregate_type.clone(),
-            event_type: may_be_filtered.then(|| message.event_type.clone()),
+            event_type: (may_be_filtered && !is_shown).then(|| message.event_type.clone()),
             has_wanted_type: allows(&self.filter.aggregate_types, &message.aggregate_type)
                 && (event_types.is_empty() || event_types.iter().any(|name| covers(name, &message.event_type))),
-            intent: self.expectation.intent(message),
+            intent: if is_shown { Intent::Meant } else { self.expectation.intent(message) },
         }
     }
 
@@ -252,6 +290,24 @@ impl Survey {
         self.verdict(&self.stream(message)) == Verdict::Meant
     }
 
+    /// Whether an aggregate that waits needs this absent message, however the open questions are answered.
+    pub(super) fn completes_wait(&self, observation: Observation<'_>) -> bool {
+        let message = observation.message;
+        self.waits.aggregates().contains(&message.aggregate_id)
+            && self.is_meant(message)
+            && (had_joined(&self.waits, observation) || self.had_received_by(message.done_at))
+    }
+
+    fn had_received_by(&self, time: Option<DateTime<Utc>>) -> bool {
+        let mut first_received = self.with(Verdict::Meant).filter_map(|(_, counts)| counts.first_received);
+        first_received.any(|(sent_at, _)| Some(sent_at) <= time)
+    }
+
+    /// The messages that the consumer still waits for.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = (MessageId, &Awaited)> {
+        self.waits.awaited().iter().filter(|(id, _)| !self.arrived.contains(id)).map(|(id, awaited)| (*id, awaited))
+    }
+
     /// Of the messages that are meant for the consumer.
     pub(super) fn counts(&self) -> Counts {
         self.with(Verdict::Meant).fold(Counts::default(), |sum, (_, counts)| Counts {
@@ -267,13 +323,16 @@ impl Survey {
     }
 
     /// For a survey of only some messages: whether it shows whom the missing ones are meant for, as surely as one
-    /// of all messages. That takes an earlier message that the consumer has received.
+    /// of all messages. That takes an earlier message that the consumer has received, or a wait.
     pub(super) fn has_precedents(&self) -> bool {
         let first_received = self.counts().first_received;
 
         self.streams.iter().all(|(stream, counts)| {
             let may_be_gap = stream.intent == Intent::SentWithout && self.expectation.takes(&stream.aggregate_type);
             if counts.missing == 0 || self.verdict(stream) == Verdict::NotMeant && !may_be_gap {
+                return true;
+            }
+            if stream.intent == Intent::Meant && counts.first_undated.is_none() {
                 return true;
             }
             // Unless the file or the operator names its destination, only the same stream proves anything.
@@ -360,6 +419,11 @@ impl Survey {
         blocking.chain(others.into_iter().flatten().map(|text| Question { text, blocks: false })).collect()
     }
 
+    /// Whether a question doubts the comparison itself, and not just some of its messages.
+    pub(super) fn is_unreliable(&self, syntax: &Syntax) -> bool {
+        self.overflow().or_else(|| self.typos()).or_else(|| self.renamed(syntax)).is_some()
+    }
+
     fn overflow(&self) -> Option<String> {
         self.has_overflowed.then(|| {
             format!("the outbox has over {MAX_STREAMS} types: use `outbox reconcile` and `outbox resend missing`")
@@ -424,17 +488,22 @@ impl Survey {
     fn older(&self, syntax: &Syntax) -> Option<String> {
         let undeclared =
             self.with(Verdict::Meant).filter(|(it, _)| !self.expectation.has_declared_start(&it.aggregate_type));
-        let missing = undeclared.filter_map(|(_, counts)| counts.first_missing).min()?;
-        let (sent, created) = self.counts().first_received?;
-        (self.filter.since.is_none() && missing < sent).then(|| {
-            let [missing, created] = [missing, created].map(precise);
-            format!(
-                "it lacks messages from {missing} on, which is before the first one that it has. If it began with \
-                 that one, add {} to {}. If it needs the older ones too, give an earlier time",
-                syntax.setting("since", &created),
-                syntax.place()
-            )
-        })
+        let undated: Vec<_> = undeclared.filter_map(|(_, counts)| counts.first_undated).collect();
+        let first_sent_at = undated.iter().map(|(sent_at, _)| *sent_at).min()?;
+        let (received_sent_at, received_created_at) = self.counts().first_received?;
+        if self.filter.since.is_some() || received_sent_at <= first_sent_at {
+            return None;
+        }
+
+        // `since` selects by the time of creation.
+        let first_created_at = undated.iter().map(|(_, created_at)| *created_at).min()?;
+        Some(format!(
+            "it lacks messages that were sent before the first one that it has. If they were lost, add {} to {}, \
+             which includes all of them. Only if it is not meant to get them, since it joined later, add {} instead",
+            syntax.setting("since", &precise(first_created_at)),
+            syntax.place(),
+            syntax.setting("since", &precise(received_created_at))
+        ))
     }
 
     fn unheard(&self, syntax: &Syntax) -> Option<String> {
@@ -469,6 +538,12 @@ impl Survey {
             )
         })
     }
+}
+
+/// Whether the consumer was reading by the time of this absent message. If it has the message under another source,
+/// it is from before a change of source.
+fn had_joined(waits: &Waits, Observation { message, standing }: Observation<'_>) -> bool {
+    waits.had_joined(message) && !matches!(standing, Standing::Absent { other_source: Some(_), .. })
 }
 
 fn precise(time: DateTime<Utc>) -> String {

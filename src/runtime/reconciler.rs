@@ -149,8 +149,7 @@ impl Reconciler {
         let stores = self.pair.connect().await?;
         let comparing = async {
             self.pair.check_event_types(&stores).await?;
-            let mut reconciliation =
-                self.pair.start(&stores).await?.excusing_acknowledged().await?.sent_since(sent_since);
+            let mut reconciliation = self.pair.start(&stores).await?.sent_since(sent_since);
 
             let mut findings = Findings::default();
             let mut logged_at = Instant::now();

@@ -129,7 +129,7 @@ GRANT SELECT ON outbox_discard TO outbox_dispatcher, outbox_operator, outbox_rea
 GRANT INSERT (event_type, is_acknowledged) ON outbox_discard TO outbox_operator;
 
 -- What an inbox waits for
-GRANT SELECT ON outbox_absent, outbox_wait TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT SELECT ON outbox_absent, outbox_wait, outbox_reading TO outbox_dispatcher, outbox_operator, outbox_reader;
 
 -- A provider's unhandled events and changed repeats. The bodies are for those who may read payloads.
 GRANT SELECT ON outbox_unhandled TO outbox_dispatcher, outbox_operator, outbox_reader;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use chrono::{DateTime, Utc};
 use clap::Args;
 
 use super::{Link, Part, System};
@@ -87,6 +88,15 @@ impl Link<'_> {
         }))
     }
 
+    /// The outbox's `reconcile-since`, if it is a time. A duration only saves a schedule work.
+    pub(crate) fn fixed_start(&self) -> anyhow::Result<Option<DateTime<Utc>>> {
+        match self.outbox.setting("reconcile-since")?.map(moment) {
+            Some(Ok(Moment::At(time))) => Ok(Some(time)),
+            Some(Err(problem)) => anyhow::bail!("`reconcile-since` of {}: {problem}", self.outbox.name()),
+            Some(Ok(Moment::Ago(_))) | None => Ok(None),
+        }
+    }
+
     /// What `scope` leaves open comes from the file. `is_filtered`: the user's own selection may match nothing.
     #[cfg(feature = "cli")]
     pub(crate) fn pair(&self, system: &System, scope: Scope, is_filtered: bool) -> anyhow::Result<Pair> {
@@ -105,6 +115,8 @@ impl Link<'_> {
         if scope.source.is_none() {
             scope.source = outbox.setting("source")?.map(str::to_owned);
         }
+
+        scope.excluded_before = self.fixed_start()?;
 
         let producer = outbox.database.login()?;
         let producers = system.links().iter().filter(|other| other.inbox.name() == inbox.name()).count();

@@ -31,6 +31,24 @@ pub(crate) async fn overtake(producer: &Producer, consumer: &Service) -> Vec<Sen
     sent
 }
 
+/// Returns the messages that an inbox has lost, once each busy account waits, and has a later one stored.
+pub(crate) async fn awaited(producer: &Producer, inbox: &Service) -> Vec<Sent> {
+    let mut sent = producer.flush().await;
+    let waiting = "SELECT count(*) FROM billing.outbox_wait AS w
+                   WHERE EXISTS (SELECT FROM billing.outbox_received AS r
+                                 WHERE r.aggregate_id = w.aggregate_id AND r.outbox_id > $1)";
+    wait_until("each busy account waits", async || {
+        let query = sqlx::query_scalar::<_, i64>(waiting).bind(sent.last().unwrap().id);
+        query.fetch_one(&inbox.pool).await.unwrap() == BUSY.len() as i64
+    })
+    .await;
+
+    let received = sqlx::query_scalar("SELECT outbox_id FROM billing.outbox_received");
+    let received: Vec<i64> = received.fetch_all(&inbox.pool).await.unwrap();
+    sent.retain(|sent| !received.contains(&sent.id));
+    sent
+}
+
 /// How the consumer's ledger may differ from the producer's after a repair.
 #[derive(Default)]
 pub(crate) struct Expected<'a> {

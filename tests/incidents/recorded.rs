@@ -160,11 +160,16 @@ async fn a_gap_blocks_until_the_consumer_is_declared() {
 }
 
 #[tokio::test]
-async fn since_leaves_a_gap_out() {
+async fn since_leaves_a_gap_and_an_earlier_loss_out_only_with_a_confirmation() {
     let chain = off_its_route_for_a_while().await;
     let asked = chain.restore("--producer orders").await;
     let options = format!("--producer orders,{}", quoted(&asked, "since="));
-    assert_eq!(chain.restore(&options).await.verdict(), (0, vec![]));
+    assert_eq!(chain.restore(&options).await.verdict(), (1, vec!["unclear"]));
+    assert_eq!(numbers(&chain.billing, INBOX).await, [1]);
+
+    let confirmed = chain.restore(&format!("{options} --allow-gaps")).await;
+    assert_eq!(confirmed.verdict(), (1, vec!["left_out"]));
+    assert_eq!(confirmed.document["schemas"][0]["is_backfilled"], true);
     assert_eq!(numbers(&chain.billing, INBOX).await, [1, 4]);
 }
 

@@ -159,10 +159,19 @@ async fn a_held_route_prevents_late_messages() {
 }
 
 #[tokio::test]
-async fn a_resumed_route_leaves_late_gates() {
+async fn behind_a_resumed_route_a_lost_message_takes_its_place() {
     let chain = having_lost(3).await;
     chain.order(4..=4).await;
     assert_eq!(chain.restore("--producer orders --dry-run").await.verdict(), (1, vec!["late"]));
+    assert_eq!(chain.restore("--producer orders").await.verdict(), (0, vec![]));
+    assert_eq!(numbers(&chain.billing, INBOX).await, [1, 2, 3, 4]);
+}
+
+#[tokio::test]
+async fn behind_an_applied_message_a_lost_one_is_a_late_gate() {
+    let chain = having_lost(3).await;
+    chain.order(4..=4).await;
+    chain.settle("$1").await;
     assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["late"]));
     assert_eq!(numbers(&chain.billing, INBOX).await, [1, 2, 4, 3]);
 }

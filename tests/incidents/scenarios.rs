@@ -6,7 +6,7 @@ use test_support::topic::{self, Topic};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
-use crate::checks::{Expected, absent, assert_repaired, overtake, wait_for};
+use crate::checks::{Expected, absent, assert_repaired, awaited, overtake, wait_for};
 use crate::consumer::{Inbox, original_id, poll};
 use crate::operator::{Listing, Report, listing, reconcile, repair, resend_missing, resolve_entries, resolve_late};
 use crate::producer::{BUSY, Producer, QUIET, Sent};
@@ -25,7 +25,17 @@ async fn set_filter(topic: &Topic, subscription: &str, event_type: &str) {
     Box::pin(request.attribute_name("FilterPolicy").attribute_value(policy).send()).await.unwrap();
 }
 
-/// The manual's "Resend to the live queue". Returns the messages that now wait as late.
+/// The manual's "Resend to the live queue", for an inbox whose busy accounts wait for their lost messages.
+async fn resend_awaited(producer: &Producer, inbox: &Service, queue: &Queue) {
+    let lost = awaited(producer, inbox).await;
+    producer.backdate(&lost).await;
+
+    let report = reconcile(producer, inbox, "").await;
+    assert_eq!(report.only("missing"), listing(&lost));
+    resend_missing(producer, &report, queue, "").await;
+}
+
+/// The same, for a consumer that does not wait. Returns the messages that now wait as late.
 async fn resend_to_live_queue(producer: &Producer, consumer: &Service, queue: &Queue) -> Vec<Sent> {
     let sent = overtake(producer, consumer).await;
     producer.backdate(&sent).await;
@@ -76,15 +86,33 @@ async fn a_purged_queue_is_repaired() {
     purge(&queue).await;
     let _receiver = inbox.receive(&queue);
 
-    let late = resend_to_live_queue(&producer, &inbox.service, &queue).await;
-    resolve_late(&inbox.service, "retry", 0).await;
-    assert_repaired(&mut producer, &inbox.service, Expected { admitted: &late, ..Expected::default() }).await;
+    resend_awaited(&producer, &inbox.service, &queue).await;
+    assert_repaired(&mut producer, &inbox.service, Expected::default()).await;
 }
 
 #[tokio::test]
-async fn a_repair_and_its_suggested_command_settle_a_purged_queue() {
+async fn one_repair_restores_the_order_after_a_purge() {
     let _turn = TURNS.acquire().await;
     let (queue, inbox) = (Queue::fifo().await, Inbox::new().await);
+    // The inbox begins to read, and then loses its very first messages.
+    inbox.drain(&queue).await;
+    let mut producer = Producer::sending_to(queue.url()).await;
+    producer.book().await;
+    purge(&queue).await;
+
+    producer.start_writing(BUSY);
+    let _receiver = inbox.receive(&queue);
+    awaited(&producer, &inbox.service).await;
+
+    repair(&producer, &inbox.service, 0).await;
+    assert_repaired(&mut producer, &inbox.service, Expected::default()).await;
+}
+
+#[tokio::test]
+async fn without_waiting_the_suggested_commands_settle_a_purged_queue() {
+    let _turn = TURNS.acquire().await;
+    let (queue, inbox) = (Queue::fifo().await, Inbox::new().await);
+    sqlx::query("SELECT billing.outbox_set_waiting(false)").execute(&inbox.service.pool).await.unwrap();
     let mut producer = Producer::sending_to(queue.url()).await;
     producer.book().await;
     inbox.drain(&queue).await;
@@ -97,9 +125,11 @@ async fn a_repair_and_its_suggested_command_settle_a_purged_queue() {
     late.retain(|sent| sent.entry.account != QUIET);
 
     let printed = repair(&producer, &inbox.service, 1).await;
-    let admit = printed[printed.find("retry --").unwrap()..].split('`').next().unwrap();
-    inbox.service.ok(&format!("{admit} --yes")).await;
-    assert_repaired(&mut producer, &inbox.service, Expected { admitted: &late, ..Expected::default() }).await;
+    let (omitted, admitted): &(Vec<Sent>, _) = &late.iter().partition(|sent| sent.entry.account == 0);
+    resolve_late(&inbox.service, "skip --aggregate account-0", admitted.len()).await;
+    let retry = printed[printed.find("retry --").unwrap()..].split('`').next().unwrap();
+    inbox.service.ok(&format!("{retry} --out-of-order --yes")).await;
+    assert_repaired(&mut producer, &inbox.service, Expected { admitted, omitted, ..Expected::default() }).await;
 }
 
 #[tokio::test]
@@ -158,22 +188,48 @@ async fn messages_that_a_filter_dropped_are_delivered() {
     producer.book().await;
     set_filter(&topic, &subscription, "Booked").await;
 
-    let late = resend_to_live_queue(&producer, &inbox.service, &topic.queues[0]).await;
-    let (omitted, admitted): &(Vec<Sent>, _) = &late.iter().partition(|sent| sent.entry.account == 0);
-    resolve_late(&inbox.service, "skip --aggregate account-0", admitted.len()).await;
-    resolve_late(&inbox.service, "retry", 0).await;
-    assert_repaired(&mut producer, &inbox.service, Expected { admitted, omitted, ..Expected::default() }).await;
+    resend_awaited(&producer, &inbox.service, &topic.queues[0]).await;
+    assert_repaired(&mut producer, &inbox.service, Expected::default()).await;
 }
 
 #[tokio::test]
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_restored_consumer_catches_up_in_order() {
     let _turn = TURNS.acquire().await;
+    let Some((mut producer, queue, inbox)) = Box::pin(restored_from_a_dump()).await else { return };
+
+    // A message that is on its way while the command runs can make it ask for a repetition.
+    let mut restore = inbox.service.command("restore --producer shop --reason restored --yes");
+    restore.env("SHOP_DATABASE_URL", producer.service.database.url());
+    wait_until("nothing is left to do", async || {
+        let output = run(&mut restore).await;
+        assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
+        output.status.success()
+    })
+    .await;
+    let _receiver = inbox.receive(&queue);
+    assert_repaired(&mut producer, &inbox.service, Expected::default()).await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
+async fn a_restored_consumer_that_resumed_first_needs_one_repair() {
+    let _turn = TURNS.acquire().await;
+    let Some((mut producer, queue, inbox)) = Box::pin(restored_from_a_dump()).await else { return };
+    let _receiver = inbox.receive(&queue);
+    awaited(&producer, &inbox.service).await;
+
+    repair(&producer, &inbox.service, 0).await;
+    assert_repaired(&mut producer, &inbox.service, Expected::default()).await;
+}
+
+/// The inbox has lost one booking of each account, and its queue has the next. `None` without PostgreSQL's programs.
+async fn restored_from_a_dump() -> Option<(Producer, Queue, Inbox)> {
     let (queue, original) = (Queue::fifo().await, Inbox::new().await);
     let Some(programs) = programs_of(original.service.database.url()).await else {
         assert!(std::env::var_os("CI").is_none(), "the server's pg_dump is missing");
         eprintln!("NOT TESTED with pg_dump: the server's programs are not on this machine");
-        return;
+        return None;
     };
     let mut producer = Producer::sending_to(queue.url()).await;
     producer.book().await;
@@ -191,18 +247,7 @@ async fn a_restored_consumer_catches_up_in_order() {
     let inbox = Inbox::of(Service::empty("billing").await);
     client("psql", &["-Xq", "--set=ON_ERROR_STOP=1"], &inbox.service).await;
     producer.book().await;
-
-    // A message that is on its way while the command runs can make it ask for a repetition.
-    let mut restore = inbox.service.command("restore --producer shop --reason restored --yes");
-    restore.env("SHOP_DATABASE_URL", producer.service.database.url());
-    wait_until("nothing is left to do", async || {
-        let output = run(&mut restore).await;
-        assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
-        output.status.success()
-    })
-    .await;
-    let _receiver = inbox.receive(&queue);
-    assert_repaired(&mut producer, &inbox.service, Expected::default()).await;
+    Some((producer, queue, inbox))
 }
 
 /// The overlap arrives twice: from the resend, and in an SNS envelope.

@@ -84,12 +84,13 @@ async fn the_plan_names_both_choices() {
 
 #[tokio::test]
 async fn the_plan_of_a_restore_names_them_too() {
-    let pair = acknowledged_and_taken().await;
+    let pair = having_discarded().await;
+    pair.at_consumer(TAKE_VIEWED);
 
     let plan = pair.run("restore --dry-run --json --producer shop,url-env=CONSUMER_DATABASE_URL,schema=public");
 
     assert!(
-        plan.stdout.contains("(Viewed). If it needs them, let this repair store them. If not, add `since=`"),
+        plan.stdout.contains("(Viewed). If it needs them, let this repair store them. If not, first run"),
         "{plan}"
     );
 }
@@ -105,23 +106,33 @@ async fn a_later_loss_of_an_acknowledged_type_is_reported_and_repaired_without_t
 }
 
 #[tokio::test]
-async fn without_a_schedule_the_alerts_repair_leaves_them_out_too() {
+async fn every_repair_leaves_them_out() {
     let pair = acknowledged_and_taken().await;
 
-    assert_exit(&pair.reconcile(&format!("{REPAIR} --json")), 0, "left out because their type is acknowledged");
+    for command in [
+        "reconcile --consumer-schema ledger --repair",
+        "reconcile --consumer-schema ledger --repair --reported",
+        "restore",
+    ] {
+        let ran = pair.run(&format!("{command} --reason lost --yes --json"));
+        assert_exit(&ran, 0, "left out because their type is acknowledged");
+    }
     assert_eq!(stored(&pair).await, [1]);
 }
 
 #[tokio::test]
-async fn a_plain_comparison_still_lists_them() {
-    acknowledged_and_taken().await.expect("--older-than 0s", &["missing a [2]"]);
+async fn a_comparison_lists_them_only_with_the_override() {
+    let pair = acknowledged_and_taken().await;
+
+    assert_eq!(pair.expect("--older-than 0s", &[])["not_compared"], json!({"acknowledged": 1}));
+    pair.expect("--older-than 0s --include-excluded", &["missing a [2]"]);
 }
 
 #[tokio::test]
-async fn a_plain_repair_still_stores_them() {
+async fn the_override_stores_them() {
     let pair = acknowledged_and_taken().await;
 
-    assert_exit(&pair.reconcile("--repair --reason needed --yes"), 0, "1 message backfilled");
+    assert_exit(&pair.reconcile("--repair --include-excluded --reason needed --yes"), 0, "1 message backfilled");
     assert_eq!(stored(&pair).await, [1, 2]);
 }
 

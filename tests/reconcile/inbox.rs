@@ -24,11 +24,12 @@ async fn differences_are_listed_by_aggregate_and_id() {
 async fn a_late_message_differs_until_it_is_resolved() {
     let pair = Pair::inbox().await;
     pair.send("a", 1..=3).await;
-    pair.receive("shop", "a", [3, 1, 2]).await;
-    pair.expect("", &["late a [1,2]"]);
+    pair.receive("shop", "a", [3]).await;
     pair.at_consumer("run --drain --to stdout");
+    pair.receive("shop", "a", [1, 2]).await;
+    pair.expect("", &["late a [1,2]"]);
     pair.at_consumer("skip shop/1 --reason test");
-    pair.at_consumer("retry shop/2");
+    pair.at_consumer("retry shop/2 --out-of-order");
     assert_eq!(pair.expect("", &[])["dismissed"], 1);
 }
 

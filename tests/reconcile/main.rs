@@ -13,3 +13,4 @@ mod running;
 mod schedule;
 mod short;
 mod twins;
+mod waiting;

@@ -24,7 +24,7 @@ async fn with_another_queue() -> Pair {
     pair
 }
 
-/// In the order of arrival.
+/// In the order in which a handler gets them.
 async fn received(pair: &Pair) -> Vec<i64> {
     let query = sqlx::query_scalar("SELECT outbox_id FROM outbox_received ORDER BY message_id");
     query.fetch_all(pair.consumer.pool()).await.unwrap()
@@ -33,6 +33,7 @@ async fn received(pair: &Pair) -> Vec<i64> {
 #[tokio::test]
 async fn it_shows_its_plan_and_what_is_left() {
     let pair = having(&[1, 3], "ledger.fifo").await;
+    pair.at_consumer("run --drain --to stdout");
     let ran = pair.reconcile(&format!("{REPAIR} --log off"));
     insta::assert_snapshot!(ran.to_string().replace(pair.database.name(), "test"));
 }
@@ -101,13 +102,49 @@ async fn a_topic_may_be_filtered() {
     assert_exit(&pair.reconcile(&format!("{REPAIR} --event-type Paid")), 0, "2 messages backfilled");
 }
 
-#[tokio::test]
-async fn messages_from_before_the_first_received_one_are_a_question() {
+/// The inbox has only message 3. Returns the answers that the repair offers: for a loss, and for a later start.
+async fn asked_about_older_messages() -> (Pair, [String; 2]) {
     let pair = having(&[3], "ledger.fifo").await;
+    sql(&pair.producer, "UPDATE outbox SET done_at = done_at + interval '1s'").await;
+
     let asked = pair.reconcile(REPAIR);
-    let since = asked.stdout.split('`').find(|quoted| quoted.starts_with("--since=")).unwrap();
-    assert_exit(&pair.reconcile(&format!("{REPAIR} {since}")), 0, "no difference");
+    assert_exit(&asked, 1, "If they were lost, add `--since=");
+    let answers = asked.stdout.split('`').filter(|quoted| quoted.starts_with("--since=")).map(str::to_owned);
+    let answers = answers.collect::<Vec<_>>().try_into().unwrap();
+    (pair, answers)
+}
+
+#[tokio::test]
+async fn the_time_that_it_prints_for_a_loss_stores_every_lost_message() {
+    let (pair, [for_a_loss, _]) = asked_about_older_messages().await;
+
+    assert_exit(&pair.reconcile(&format!("{REPAIR} {for_a_loss}")), 0, "3 messages backfilled");
+    assert_eq!(received(&pair).await, [1, 2, 3, 4]);
+}
+
+#[tokio::test]
+async fn the_time_that_it_prints_for_a_later_start_leaves_out_the_older_messages() {
+    let (pair, [_, for_a_later_start]) = asked_about_older_messages().await;
+
+    assert_exit(&pair.reconcile(&format!("{REPAIR} {for_a_later_start}")), 0, "no difference");
     assert_eq!(received(&pair).await, [3, 4]);
+}
+
+#[tokio::test]
+async fn a_since_that_hides_a_loss_is_no_success() {
+    let pair = having(&[1, 3, 4], "ledger.fifo").await;
+    sql(&pair.producer, "UPDATE outbox SET created_at = now() WHERE id > 2").await;
+
+    assert_exit(&pair.reconcile(&format!("{REPAIR} --since 10m")), 1, "leaves out messages that the inbox lacks");
+    assert_eq!(received(&pair).await, [1, 3, 4]);
+}
+
+#[tokio::test]
+async fn a_lost_message_takes_its_place_before_an_untried_successor() {
+    let pair = having(&[1, 3], "ledger.fifo").await;
+
+    assert_exit(&pair.reconcile(REPAIR), 0, "no difference");
+    assert_eq!(received(&pair).await, [1, 2, 3, 4]);
 }
 
 #[tokio::test]

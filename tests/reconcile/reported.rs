@@ -1,5 +1,8 @@
 //! `--repair --reported`, which is the command of the alert.
 
+use std::fs::File;
+use std::process::Command;
+
 use test_support::program::{Outbox, TempFile};
 
 use crate::fixture::{Pair, assert_exit, sql};
@@ -83,11 +86,48 @@ async fn after_a_new_server_on_either_side_it_repairs_the_reported_aggregates_an
         let pair = with_unreported_losses("").await;
         replace_server(&pair, schema).await;
 
-        assert_exit(&pair.reconcile(REPAIR), 0, "3 messages backfilled");
+        let ran = pair.reconcile(REPAIR);
+        assert_exit(&ran, 0, "no difference");
+        let results: Vec<_> = ran.stdout.lines().filter_map(|line| line.split_once("): ")).map(|it| it.1).collect();
+        assert_eq!(
+            results,
+            ["2 messages backfilled, and 4 compared again", "1 message backfilled, and 5 compared again"]
+        );
 
         let arrivals = sqlx::query_scalar::<_, i64>("SELECT outbox_id FROM outbox_received ORDER BY message_id");
         assert_eq!(arrivals.fetch_all(pair.consumer.pool()).await.unwrap(), [1, 2, 4, 5, 3]);
     }
+}
+
+#[tokio::test]
+async fn json_adds_up_the_two_passes() {
+    let pair = with_unreported_losses("").await;
+    replace_server(&pair, "ledger").await;
+
+    assert_eq!(pair.reconcile(&format!("{REPAIR} --json")).json()["backfills"][0]["resent"], 3);
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the `script` of util-linux for a terminal")]
+async fn a_declined_second_pass_leaves_the_result_of_the_first() {
+    let pair = with_unreported_losses("").await;
+    replace_server(&pair, "ledger").await;
+    let answers = TempFile::new("2\nno\n");
+
+    let program = test_support::program::path();
+    let repair = format!("'{program}' reconcile --consumer-schema ledger --repair --reported --reason lost");
+    let output = Command::new("script")
+        .args(["--quiet", "--return", "--command", &repair, "/dev/null"])
+        .envs(["DATABASE_URL", "CONSUMER_DATABASE_URL"].map(|name| (name, pair.database.url())))
+        .stdin(File::open(answers.path()).unwrap())
+        .output()
+        .unwrap();
+
+    let screen = String::from_utf8(output.stdout).unwrap();
+    let (first, second) = screen.split_once("2 messages backfilled").expect(&screen);
+    assert!(first.contains("type the count (2)"), "{screen}");
+    assert!(second.contains("nothing was changed in the second pass"), "{screen}");
+    assert_eq!((output.status.code(), has(&pair, 3).await), (Some(1), false));
 }
 
 #[tokio::test]
@@ -156,7 +196,7 @@ async fn it_still_asks_about_messages_from_before_the_first_received_one() {
     pair.lose(1).await;
     Schedule::with_verdict(&pair, OFTEN, 1).await.stop();
 
-    assert_exit(&pair.reconcile(REPAIR), 1, "which is before the first one that it has");
+    assert_exit(&pair.reconcile(REPAIR), 1, "sent before the first one that it has");
     assert!(!has(&pair, 1).await);
 }
 

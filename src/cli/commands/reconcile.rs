@@ -68,6 +68,9 @@ pub(crate) struct ReconcileArgs {
     /// Only messages created since this time or within this duration, for example 7d
     #[arg(long, help_heading = FILTERS, value_name = "TIME|DURATION", value_parser = moment)]
     since: Option<Moment>,
+    /// Also the messages that a fixed `reconcile-since`, an acknowledged discard or an earlier repair excludes
+    #[arg(long, help_heading = FILTERS, conflicts_with = "every")]
+    include_excluded: bool,
     /// Repeat at this interval until SIGTERM, SIGINT or SIGHUP, and export the totals as metrics
     #[arg(long, help_heading = SCHEDULE, value_name = "DURATION", value_parser = Span::positive)]
     every: Option<Span>,
@@ -137,6 +140,7 @@ fn jobs(args: &ReconcileArgs, system: &System, links: Vec<Link<'_>>, output: Out
         aggregate_types: args.aggregate_type.iter().cloned().collect(),
         event_types: args.event_type.iter().cloned().collect(),
         since: args.since,
+        includes_excluded: args.include_excluded,
         ..Scope::default()
     };
     let older_than = if args.repair.repair { Some(Span(Duration::ZERO)) } else { args.older_than };
@@ -148,13 +152,7 @@ fn jobs(args: &ReconcileArgs, system: &System, links: Vec<Link<'_>>, output: Out
             let scheduled =
                 link.outbox.setting("reconcile-older-than").ok().flatten().and_then(|it| Span::any(it).ok());
             let older_than = older_than.or(scheduled.filter(|span| span.0 < scope.older_than));
-            let mut scope = with_age(scope.clone(), older_than)?;
-
-            // The alert's command must not store what the schedule leaves out for good.
-            if args.repair.reported && scope.since.is_none() {
-                let since = link.outbox.setting("reconcile-since")?.and_then(|text| moment(text).ok());
-                scope.since = since.filter(|since| matches!(since, Moment::At(_)));
-            }
+            let scope = with_age(scope.clone(), older_than)?;
             Job::of_link(system, &link, scope, args.aggregate.clone(), output, args.every.is_some())
         };
         links.into_iter().map(job).collect::<anyhow::Result<_>>()?

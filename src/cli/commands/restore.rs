@@ -22,7 +22,7 @@ use crate::inbox::subscription::Subscription;
 use crate::input::time::time;
 use crate::input::values::{Rate, name, not_blank};
 use crate::options::usage::BadUsage;
-use crate::restore::{Mandate, Report, Request, Restore, RestoreError};
+use crate::restore::{Mandate, Overrides, Report, Request, Restore, RestoreError};
 use crate::system::{Link, System};
 
 pub(super) mod text;
@@ -43,6 +43,7 @@ environment; 3 failed or interrupted.";
 /// The services around the restored database.
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct RestoreArgs {
     /// A service that sends to an inbox of this database; repeatable. The key `inbox` says to which
     #[arg(long, value_name = "NAME[,KEY=VALUE]...", value_parser = PeerArg::producer)]
@@ -61,6 +62,12 @@ pub(crate) struct RestoreArgs {
     /// A schema of this database to leave as it is; repeatable
     #[arg(long, value_name = "SCHEMA", value_parser = name)]
     ignore_schema: Vec<String>,
+    /// Also store what a fixed `reconcile-since`, an acknowledged discard or an earlier repair excludes
+    #[arg(long)]
+    include_excluded: bool,
+    /// Store an aggregate's later messages even if `since` or a type leaves out an earlier one that the inbox lacks
+    #[arg(long)]
+    allow_gaps: bool,
     /// Reason for the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank, required_unless_present = "dry_run")]
     reason: Option<String>,
@@ -112,6 +119,7 @@ pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Outp
         ignored_sources: args.ignore_source.into_iter().collect(),
         ignored_schemas: args.ignore_schema.into_iter().collect(),
         event_types,
+        overrides: Overrides { includes_excluded: args.include_excluded, allows_gaps: args.allow_gaps },
     };
 
     let (mut restore, plan) = Box::pin(Restore::plan(request)).await.map_err(failure)?;
@@ -136,31 +144,24 @@ pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Outp
 }
 
 /// Adds the producers and consumers that the file has for the restored service.
-fn add_peers(args: &mut RestoreArgs, system: &System, service: &str) -> Result<(), BadUsage> {
+fn add_peers(args: &mut RestoreArgs, system: &System, service: &str) -> anyhow::Result<()> {
     let mut producers = Vec::new();
     let mut consumers = Vec::new();
 
     for link in system.links() {
         let Link { outbox, inbox, .. } = link;
-        if inbox.service == service {
-            let source = outbox.setting("source")?;
-            producers.push(PeerArg::of_service(
-                &outbox.service,
-                &outbox.schema,
-                &inbox.schema,
-                source,
-                link.described(),
-            ));
+        let (peers, other, local) = if inbox.service == service {
+            (&mut producers, outbox, inbox)
         } else if outbox.service == service {
-            let source = outbox.setting("source")?;
-            consumers.push(PeerArg::of_service(
-                &inbox.service,
-                &inbox.schema,
-                &outbox.schema,
-                source,
-                link.described(),
-            ));
-        }
+            (&mut consumers, inbox, outbox)
+        } else {
+            continue;
+        };
+
+        let source = outbox.setting("source")?;
+        let mut peer = PeerArg::of_service(&other.service, &other.schema, &local.schema, source, link.described());
+        peer.excluded_before = link.fixed_start()?;
+        peers.push(peer);
     }
 
     merge(&mut args.producer, &producers);

@@ -1,6 +1,7 @@
 //! Another service on the command line: `NAME[,KEY=VALUE]...`.
 
 use anyhow::Context as _;
+use chrono::{DateTime, Utc};
 
 use super::named;
 use crate::input::time::moment;
@@ -26,6 +27,7 @@ pub(crate) struct PeerArg {
     marks_name: Option<String>,
     filter: Filter,
     file: Option<FileLink>,
+    pub(crate) excluded_before: Option<DateTime<Utc>>,
 }
 
 impl PeerArg {
@@ -104,12 +106,24 @@ impl PeerArg {
         self.schema.clone_from(&known.schema);
         self.local_schema.clone_from(&known.local_schema);
         self.file.clone_from(&known.file);
+        self.excluded_before = known.excluded_before;
         self.source = self.source.take().or_else(|| known.source.clone());
     }
 
     /// Reads its URL. `option` names it in an error.
     pub(crate) fn resolve(self, option: &str, database: &DatabaseArgs) -> anyhow::Result<Peer> {
-        let Self { name, url_variable, url_file, schema, local_schema, source, marks_name, filter, file } = self;
+        let Self {
+            name,
+            url_variable,
+            url_file,
+            schema,
+            local_schema,
+            source,
+            marks_name,
+            filter,
+            file,
+            excluded_before,
+        } = self;
         let (login, locator) = match (url_file.as_deref(), url_variable.as_deref(), schema.as_deref()) {
             (None, None, schema) => {
                 (database.login_by_name(Some(&name), schema), database.named(&name, schema)?.locator())
@@ -119,7 +133,8 @@ impl PeerArg {
             }
         };
         let login = login.with_context(|| format!("{option} {name}"))?;
-        Ok(Peer { name, login, locator, has_schema: schema.is_some(), local_schema, source, marks_name, filter, file })
+        let has_schema = schema.is_some();
+        Ok(Peer { name, login, locator, has_schema, local_schema, source, marks_name, filter, excluded_before, file })
     }
 }
 

@@ -15,8 +15,8 @@ use crate::restore::{Mandate, Repair, RepairReport, RepairedRoute};
 
 pub(crate) async fn run(job: Arc<Job>, planner: RepairPlanner) -> Result<(), String> {
     let result = async {
-        let Some(planned) = job.stop.run_until_cancelled(planner.plan()).await else { return Ok(()) };
-        let (mut repair, plan) = planned?;
+        let Some(outcome) = job.stop.run_until_cancelled(planner.plan()).await else { return Ok(()) };
+        let (mut repair, plan) = outcome?;
         let result = Box::pin(execute(&job, &mut repair, &plan)).await;
         repair.close().await;
         result
@@ -31,7 +31,7 @@ async fn execute(job: &Job, repair: &mut Repair, plan: &RepairReport) -> anyhow:
     }
 
     job.update(|state| state.notes = plan.backfills.iter().flat_map(route_plan).chain(remarks(plan)).collect());
-    if !job.confirmed(plan.to_store()).await {
+    if !job.confirmed(plan.to_store() + plan.to_exclude()).await {
         return Ok(());
     }
 
@@ -56,7 +56,7 @@ fn conclude(job: &Job, result: &RepairReport) -> anyhow::Result<()> {
         format!("{}: {} stored, and {compared} compared.", backfill.producer, messages(backfill.resent))
     });
     job.update(|state| {
-        state.done = result.backfills.iter().map(|route| route.backfill.resent).sum();
+        state.done = result.backfills.iter().map(|route| route.backfill.resent + route.backfill.excluded).sum();
         state.notes.clear();
         state.results = routes.chain(remarks(result)).collect();
     });
@@ -80,6 +80,9 @@ fn route_plan(RepairedRoute { backfill, overtaken, differences, .. }: &RepairedR
         lines.push("More aggregates lack messages.".to_owned());
     }
 
+    if backfill.to_exclude > 0 {
+        lines.push(format!("The inbox stops waiting for {} left out on purpose.", messages(backfill.to_exclude)));
+    }
     if *overtaken > 0 {
         lines.push(format!(
             "{} will arrive after a later one. Each takes its place, unless that one was tried: then it is a gate.",

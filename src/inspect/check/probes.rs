@@ -301,6 +301,7 @@ fn consumers() -> Vec<Probe> {
             "audit a backfill",
             query_file!("src/restore/sql/audit_backfill.sql", "", 0, "", "", None::<DateTime<Utc>>),
         ),
+        explain("audit exclusions", query_file!("src/restore/sql/audit_exclusions.sql", "", 0, "", "")),
         explain("rename a consumer", query_file!("src/consumers/sql/rename.sql", "", "", "", "")),
     ];
     debts().into_iter().chain(own).collect()

@@ -16,7 +16,7 @@ fn at(second: i64) -> DateTime<Utc> {
 /// Each message is a destination, an event type and a standing. They are sent a second apart, from `first`.
 fn survey_from(first: i64, filter: &Filter, messages: &[(&str, &str, Standing<'_>)]) -> Survey {
     let description = Description { destinations: filter.destinations.clone(), ..Description::default() };
-    let mut survey = Survey::new(filter, Expectation::new(description, &[], None), at(BEGAN));
+    let mut survey = Survey::new(filter, Expectation::new(description, &[], None), Arc::default(), at(BEGAN));
     for (id, (queue, event_type, standing)) in (first..).zip(messages) {
         let is_sent = *standing != Standing::Unsent;
         let message = Written {

@@ -74,7 +74,7 @@ impl Job {
             producer: link.outbox.database.locator(),
             consumer: link.inbox.database.locator(),
             // A wider repair could store what the consumer was never meant to get.
-            is_repeatable: !is_filtered && scope.since.is_none() && scope.source.is_none(),
+            is_repeatable: !is_filtered && scope.since.is_none() && scope.source.is_none() && !scope.includes_excluded,
             has_aggregates: !aggregates.is_empty(),
         };
         let typed_aggregate_types = scope.aggregate_types.clone();

@@ -9,7 +9,7 @@ use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
 use super::job::Job;
-use super::report::line;
+use super::report::{TAKES_ITS_PLACE, line};
 use crate::cli::commands::resend::observer;
 use crate::cli::commands::restore::{failure, text};
 use crate::cli::failure::NoVerdict;
@@ -29,7 +29,7 @@ use crate::operator::HoldTarget;
 use crate::options::usage::BadUsage;
 use crate::reconcile::Reconciliation;
 use crate::reconcile::pair::Pair;
-use crate::restore::{Filter, Mandate, Peer, Repair, RepairReport, RepairedRoute, Request, RestoreError};
+use crate::restore::{Filter, Mandate, Overrides, Peer, Repair, RepairReport, RepairedRoute, Request, RestoreError};
 use crate::store::Login;
 
 const REPAIR: &str = "Repair";
@@ -44,10 +44,13 @@ pub(super) struct RepairArgs {
     /// may be in flight, whatever --older-than says
     #[arg(long, help_heading = REPAIR, conflicts_with_all = ["every", "aggregate", "consumer"])]
     pub(super) repair: bool,
-    /// Compare only the aggregates that lack a message which a running schedule reports, or which was sent since.
-    /// Without such a schedule, or after a new server, compare all
+    /// Compare only the aggregates that wait, or lack a message which a running schedule reports or which was sent
+    /// since. Without such a schedule, or after a new server, compare all
     #[arg(long, help_heading = REPAIR, requires = "repair")]
     pub(super) reported: bool,
+    /// Store an aggregate's later messages even if --since or a type leaves out an earlier one that the inbox lacks
+    #[arg(long, help_heading = REPAIR, requires = "repair")]
+    allow_gaps: bool,
     /// Reason for the audit log
     #[arg(long, help_heading = REPAIR, value_name = "TEXT", value_parser = not_blank, requires = "repair")]
     reason: Option<String>,
@@ -128,21 +131,30 @@ async fn repair_inbox(
     let planned = Box::pin(Repair::plan(request, &schema, name.as_deref(), args.reported)).await;
     let (mut repair, plan) = planned.map_err(failure)?;
 
-    let passes = Box::pin(run_passes(&mut repair, plan, args, stop, output)).await;
+    let mut passes = Passes { args, stop, output, first_result: None };
+    let ended = Box::pin(passes.run(&mut repair, plan)).await;
     repair.close().await;
-    let (plan, result) = passes?;
 
-    let report = result.as_ref().unwrap_or(&plan);
+    let document = |ok, report| Document { name: name.clone(), ok, dry_run: args.dry_run, report };
+    if let (Err(_), Some(report), true) = (&ended, &passes.first_result, output.is_json()) {
+        output.write(&document(false, report), String::new)?;
+    }
+    let (plan, result) = ended?;
+    let last = result.as_ref().unwrap_or(&plan);
+
     // Only the file can vouch that two sides without a common message belong together.
     let may_be_empty = name.is_some() && (args.reported || jobs[0].pair.scope.since.is_none());
-    if !may_be_empty && report.backfills.iter().all(|route| route.compared + route.held == 0) {
+    let is_empty = last.backfills.iter().all(|route| route.compared + route.held + route.backfill.excluded == 0);
+    if is_empty && !may_be_empty && last.decisions.is_empty() {
         return Err(anyhow!("nothing was compared: check the databases and the filters").context(NoVerdict));
     }
 
-    let ok = report.decisions.is_empty() && (result.is_some() || !plan.has_work());
-    output.write(&Document { name, ok, dry_run: args.dry_run, report }, || {
+    // JSON has one document for each inbox, so that adds up the passes.
+    let total = passes.first_result.iter().fold(last.clone(), RepairReport::including);
+    let ok = last.decisions.is_empty() && (result.is_some() || !plan.has_work());
+    output.write(&document(ok, &total), || {
         let main = result.as_ref().map_or_else(|| plan_text(&plan), result_text);
-        paragraphs([Some(main), late_advice(report, inbox)])
+        paragraphs([Some(main), late_advice(last, inbox)])
     })?;
     ensure!(ok, "the two sides still differ: see the report");
     Ok(())
@@ -182,6 +194,7 @@ pub(super) async fn request(jobs: &[Job], args: &RepairArgs) -> anyhow::Result<(
                 event_types: scope.event_types.clone(),
                 since: scope.since,
             },
+            excluded_before: scope.excluded_before,
             file: declared.as_ref().and_then(|declared| declared.routes.clone()),
         });
     }
@@ -194,65 +207,80 @@ pub(super) async fn request(jobs: &[Job], args: &RepairArgs) -> anyhow::Result<(
         ignored_sources: args.ignore_source.iter().cloned().collect(),
         ignored_schemas: [].into(),
         event_types: BTreeMap::new(),
+        overrides: Overrides { includes_excluded: jobs[0].pair.scope.includes_excluded, allows_gaps: args.allow_gaps },
     };
     Ok((request, inbox_schema))
 }
 
-/// Returns the last plan, and the result if anything was stored. After a new server, the reported aggregates come
-/// first, since comparing all others can take long, and meanwhile newer messages overtake the lost ones.
-async fn run_passes(
-    repair: &mut Repair,
-    plan: RepairReport,
-    args: &RepairArgs,
-    stop: &mut Option<CancellationToken>,
+/// The one or two passes over an inbox. After a new server, the reported aggregates come first, since comparing all
+/// others can take long, and meanwhile newer messages overtake the lost ones.
+struct Passes<'a> {
+    args: &'a RepairArgs,
+    stop: &'a mut Option<CancellationToken>,
     output: Output,
-) -> anyhow::Result<(RepairReport, Option<RepairReport>)> {
-    let first_result = Box::pin(run(repair, &plan, args, stop, output)).await?;
-    if !repair.needs_second_pass() {
-        return Ok((plan, first_result));
-    }
-
-    // The first pass has begun to catch signals.
-    let signal = stop.clone().unwrap_or_default();
-    let planned = signal.run_until_cancelled(Box::pin(repair.plan_second_pass())).await;
-    let plan = planned.unwrap_or(Err(RestoreError::Interrupted)).map_err(failure)?;
-
-    let second_result = Box::pin(run(repair, &plan, args, stop, output)).await?;
-    let Some(first_result) = first_result else { return Ok((plan, second_result)) };
-    let result = second_result.unwrap_or_else(|| plan.clone()).including(&first_result);
-    Ok((plan, Some(result)))
+    /// Set once the first of two passes has changed something.
+    first_result: Option<RepairReport>,
 }
 
-/// Returns `None` in a dry run, or if there is nothing to store.
-async fn run(
-    repair: &mut Repair,
-    plan: &RepairReport,
-    args: &RepairArgs,
-    stop: &mut Option<CancellationToken>,
-    output: Output,
-) -> anyhow::Result<Option<RepairReport>> {
-    let Some(reason) = args.reason.as_deref().filter(|_| !args.dry_run && plan.has_work()) else { return Ok(None) };
+impl Passes<'_> {
+    /// Returns the last plan, and its result if it was carried out.
+    async fn run(
+        &mut self,
+        repair: &mut Repair,
+        plan: RepairReport,
+    ) -> anyhow::Result<(RepairReport, Option<RepairReport>)> {
+        let result = Box::pin(self.run_one(repair, &plan)).await?;
+        if !repair.needs_second_pass() {
+            return Ok((plan, result));
+        }
 
-    if !output.is_json() {
-        writeln!(io::stderr(), "{}\n", completed(plan_text(plan))).ok();
+        self.first_result = result;
+        if let Some(result) = self.first_result.as_ref().filter(|_| !self.output.is_json()) {
+            let next = "a database has a new server, so all other aggregates are compared next\n".to_owned();
+            self.output.write(&(), || paragraphs(outcomes(result).chain([Some(next)])))?;
+        }
+
+        // The first pass has begun to catch signals.
+        let signal = self.stop.clone().unwrap_or_default();
+        let planned = signal.run_until_cancelled(Box::pin(repair.plan_second_pass())).await;
+        let plan = planned.unwrap_or(Err(RestoreError::Interrupted)).map_err(failure)?;
+
+        let result = Box::pin(self.run_one(repair, &plan)).await?;
+        Ok((plan, result))
     }
 
-    let count = plan.to_store();
-    if !args.yes {
-        let question = format!("this stores {} in the inbox", messages(count));
-        confirm(&question, count as usize, "changed")?;
+    /// Returns `None` in a dry run, or if there is nothing to do.
+    async fn run_one(&mut self, repair: &mut Repair, plan: &RepairReport) -> anyhow::Result<Option<RepairReport>> {
+        let args = self.args;
+        let Some(reason) = args.reason.as_deref().filter(|_| !args.dry_run && plan.has_work()) else { return Ok(None) };
+
+        if !self.output.is_json() {
+            writeln!(io::stderr(), "{}\n", completed(plan_text(plan))).ok();
+        }
+        if !args.yes {
+            self.confirm(plan)?;
+        }
+
+        let mandate = Mandate { by: &args.by.clone().name(), reason, rate: args.rate.per_second() };
+        let stop = match &mut self.stop {
+            Some(stop) => stop,
+            stop => stop.insert(stop_token()?),
+        };
+
+        let bar = progress::bar(plan.to_store(), "stored");
+        let result = repair.execute(mandate, stop, observer(&bar), |paid| bar.inc(paid)).await;
+        bar.finish_and_clear();
+        result.map(Some).map_err(failure)
     }
 
-    let mandate = Mandate { by: &args.by.clone().name(), reason, rate: args.rate.per_second() };
-    let stop = match stop {
-        Some(stop) => stop,
-        None => stop.insert(stop_token()?),
-    };
+    fn confirm(&self, plan: &RepairReport) -> anyhow::Result<()> {
+        let (to_store, to_exclude) = (plan.to_store(), plan.to_exclude());
+        let exclusion = if to_exclude > 0 { format!(", and excludes {to_exclude}") } else { String::new() };
+        let question = format!("this stores {} in the inbox{exclusion}", messages(to_store));
 
-    let bar = progress::bar(count, "stored");
-    let result = repair.execute(mandate, stop, observer(&bar), |paid| bar.inc(paid)).await;
-    bar.finish_and_clear();
-    result.map(Some).map_err(failure)
+        let verb = if self.first_result.is_some() { "changed in the second pass" } else { "changed" };
+        confirm(&question, (to_store + to_exclude) as usize, verb)
+    }
 }
 
 fn plan_text(plan: &RepairReport) -> String {
@@ -268,34 +296,31 @@ fn route_plan(RepairedRoute { backfill, overtaken, differences, .. }: &RepairedR
         lines.push(format!("  and {} more", backfill.missing - listed));
     }
     if *overtaken > 0 {
-        lines.push(format!(
-            "overtaken: {} will arrive late. Each blocks its aggregate until you reorder, admit or dismiss it.",
-            messages(*overtaken)
-        ));
+        lines.push(format!("overtaken: {} will arrive late. {TAKES_ITS_PLACE}", messages(*overtaken)));
     }
     lines.join("\n")
 }
 
+fn outcomes(result: &RepairReport) -> impl Iterator<Item = Option<String>> {
+    result.backfills.iter().map(|RepairedRoute { backfill, compared, .. }| {
+        Some(one_line(&format!("{}, and {compared} compared again", text::outcome(backfill))))
+    })
+}
+
 fn result_text(result: &RepairReport) -> String {
-    let routes = result.backfills.iter().map(|RepairedRoute { backfill, compared, .. }| {
-        let stored = messages(backfill.resent);
-        Some(one_line(&format!("{}: {stored} backfilled, and {compared} compared again", text::route(backfill))))
-    });
     let closing = text::decisions("left to do", &result.decisions).or_else(|| Some("no difference".to_owned()));
-    paragraphs(routes.chain([text::notes(&result.notes), closing]))
+    paragraphs(outcomes(result).chain([text::notes(&result.notes), closing]))
 }
 
 fn late_advice(report: &RepairReport, inbox: &Locator) -> Option<String> {
     let key = LATE_CAUSE;
     report.backfills.iter().any(|route| route.late > 0).then(|| {
         format!(
-            "late: restore their order, with the operator role. It refuses if a later message has taken effect:\n    \
-             {}\n  \
+            "late: a later message was tried first. If it has not taken effect, this restores the order:\n    {}\n  \
              Look at those that it refuses, since no later check notices a wrong decision.\n  \
-             If their order does not matter, as for an amount that is added, admit them:\n    {}\n  \
+             If their order does not matter, as for an amount that is added, repeat it with --out-of-order.\n  \
              If later messages have superseded them, as for an old address, dismiss them:\n    {}\n  \
              To decide on some of them, add --event-type or --aggregate.",
-            inbox.command("reorder --reason TEXT"),
             inbox.command(&format!("retry --cause {key} --dead --include-blocked --reason TEXT")),
             inbox.command(&format!("skip --cause {key} --dead --include-blocked --reason TEXT"))
         )

@@ -12,6 +12,8 @@ use crate::restore::restore_advice;
 const MAX_LINES: u64 = 100;
 const MAX_IDS: usize = 5;
 
+pub(super) const TAKES_ITS_PLACE: &str = "Each takes its place by itself, unless a later one has been tried.";
+
 #[derive(Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 enum Line<'a> {
@@ -170,16 +172,12 @@ fn remedies(totals: &Totals, is_inbox: bool, consumer: &Locator) -> Vec<String> 
          Run {} for the remedy.",
         consumer.command("verify")
     );
-    let overtaken = format!("overtaken: {} will arrive behind a later one.\n  {resolve}", messages(totals.overtaken));
-    let reorder = format!(
-        "late: with the operator role, {} restores the order where no later message has taken effect.",
-        consumer.command("reorder --reason TEXT")
-    );
+    let outcome = if is_inbox { TAKES_ITS_PLACE } else { &resolve };
+    let overtaken = format!("overtaken: {} will arrive behind a later one.\n  {outcome}", messages(totals.overtaken));
     let blocked = format!("late or gated: these wait for an operator.\n  {resolve}");
 
     let remedies = [
         (totals.overtaken, overtaken.as_str()),
-        (if is_inbox { totals.late } else { 0 }, &reorder),
         (totals.late + totals.gated, &blocked),
         (
             totals.unknown,

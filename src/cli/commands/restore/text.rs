@@ -25,7 +25,7 @@ pub(super) fn result(report: &Report) -> String {
         format!("{}: ids continue from {next_id}, and source {} is {source}", place(schema), schema.source)
     });
 
-    let backfills = report.backfills.iter().map(|it| format!("{}: {} backfilled", route(it), messages(it.resent)));
+    let backfills = report.backfills.iter().map(outcome);
     let consumers = report.consumers.iter().map(|name| format!("consumer {name}: compared"));
 
     let inboxes = report.schemas.iter().filter_map(|schema| {
@@ -54,14 +54,23 @@ pub(in crate::cli::commands) fn step(backfill: &BackfillReport) -> String {
         0 => "nothing to backfill".to_owned(),
         count => format!("backfill {}", messages(count)),
     };
-    format!("{}: {resume}{action}{}", route(backfill), selection(backfill))
+    let exclusion = match backfill.to_exclude {
+        count if count > 0 && !backfill.is_blocked => format!(", and stop waiting for {} left out", messages(count)),
+        _ => String::new(),
+    };
+    format!("{}: {resume}{action}{exclusion}{}", route(backfill), selection(backfill))
+}
+
+pub(in crate::cli::commands) fn outcome(backfill: &BackfillReport) -> String {
+    let excluded = if backfill.excluded > 0 { format!(", {} excluded", backfill.excluded) } else { String::new() };
+    format!("{}: {} backfilled{excluded}", route(backfill), messages(backfill.resent))
 }
 
 fn place(schema: &SchemaReport) -> String {
     schema.kind.subject(&schema.schema)
 }
 
-pub(in crate::cli::commands) fn route(BackfillReport { inbox, producer, source, .. }: &BackfillReport) -> String {
+fn route(BackfillReport { inbox, producer, source, .. }: &BackfillReport) -> String {
     format!("{}, from {producer} (source {source})", Kind::Inbox.subject(inbox))
 }
 
