@@ -85,7 +85,7 @@ async fn one(
 
     match reordering_warning(reordered.as_slice()).filter(|_| !bulk.yes) {
         Some(warning) => {
-            confirm(&with_warnings(&format!("message {id} is late. {warning}"), &[], &overrides), 1, verb)?
+            confirm(&with_warnings(&format!("message {id} is late. {warning}"), &[], &overrides), 1, verb)?;
         }
         None => warn_of(&overrides),
     }

@@ -31,7 +31,8 @@ async fn a_resent_message_equals_its_first_delivery() {
 #[tokio::test]
 async fn a_message_that_is_resent_to_its_queue_names_its_predecessor() {
     let (shop, queue) = (Shop::sent("a a").await, Queue::fifo().await);
-    shop.sql(&format!("UPDATE outbox SET queue = '{}', first_tried_at = done_at", queue.name())).await;
+    shop.texts(&format!("UPDATE outbox SET queue = '{}', first_tried_at = done_at RETURNING queue", queue.name()))
+        .await;
 
     shop.exits(0, &command(&queue));
 

@@ -224,7 +224,8 @@ fn assert_accepted(shell: &Shell, commands: &BTreeSet<String>) {
         let runs_forever = ["run", "receive", "dev", "console"].contains(&subcommand) || command.contains("--every");
         let ran = shell.paste(&if runs_forever { format!("{command} --help") } else { command.clone() });
         // A sentence can name a command, such as `outbox skip`, without being one.
-        let is_name = command.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b' ');
+        let is_name =
+            !command.contains(" -") && command.bytes().all(|byte| byte.is_ascii_lowercase() || b" -".contains(&byte));
         let only_names_it = is_name
             && ["were not provided", "requires a subcommand", "no messages selected"]
                 .iter()
