@@ -132,10 +132,10 @@
 //!   service [handles in its own outbox](service::Service::handle_own).
 //! * **P11 Once along a chain.** If a service loses commits and handles a message again, an inbox
 //!   downstream drops the messages that it already has from the first time. One whose contents differ
-//!   is a gate. Each needs room for the header `outbox-cause`, which takes one of its seven.
+//!   is a gate. The header `outbox-cause` takes one of each message's headers for that.
 //! * **P12 Independent consumers.** If an inbox of a direct route is down, slow or held, the others go
 //!   on. It is owed what it misses, and gets that in order when it is back. Nothing that it is owed is
-//!   purged. While a dispatcher older than 0.6.0 has that route, the whole route waits instead.
+//!   purged.
 //! * **P13 Healing.** If the database of such an inbox loses commits, the inbox gets those messages
 //!   again before any later one, provided that the producer still has them. After a loss beyond the heal
 //!   limit, it waits for an operator. A loss lasts until the former server last answered a dispatcher.

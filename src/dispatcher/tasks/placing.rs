@@ -39,7 +39,7 @@ impl Task for Placer {
 
     async fn ready(&mut self) {
         if self.is_inbox == Some(false) {
-            std::future::pending().await
+            std::future::pending::<()>().await;
         }
     }
 
