@@ -78,6 +78,13 @@ async fn every_page_of_a_wait_names_the_missing_message_and_leads_to_the_repair(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_overview_does_not_report_a_wait_as_a_dead_message_too() {
+    let (it, _inbox, _file) = waiting().await;
+    it.client.until("/", "Blocked 1").await;
+    it.client.get("/").await.has(MISSING).lacks("blocked aggregate").lacks("Dead");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn without_the_file_a_wait_has_the_command_and_no_repair() {
     let database = Database::new().await;
     let _inbox = lose_first_message(&database).await;

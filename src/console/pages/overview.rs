@@ -180,18 +180,22 @@ fn discarded(live: &Live, status: &Status) -> Markup {
     }
 }
 
+/// A wait for a predecessor has a finding of its own.
 fn blocked_finding(live: &Live, heads: &[Blocked]) -> Option<Finding> {
+    let is_capped = heads.len() == MAX_BLOCKED as usize;
+    let heads: Vec<_> = heads.iter().filter(|head| head.kind != Some(GateKind::MissingPredecessor)).collect();
+
     let oldest = heads.iter().map(|head| head.since).min()?;
     let waiting: i64 = heads.iter().map(|head| head.waiting).sum();
     let mut states = BTreeMap::new();
-    for head in heads {
+    for head in &heads {
         *states.entry(head.state).or_insert(0) += 1;
     }
     let by_state: Vec<_> =
         states.iter().map(|(state, count)| format!("{} {}", number(*count), state.label())).collect();
     let finding = html! {
         span {
-            strong { @if heads.len() == MAX_BLOCKED as usize { "At least " } (counted(heads.len(), "blocked aggregate")) }
+            strong { @if is_capped { "At least " } (counted(heads.len(), "blocked aggregate")) }
             " (" (by_state.join(", ")) ") with " @if heads.iter().any(|head| head.waiting >= MAX_WAITING) { "at least " }
             (counted(waiting, "message")) " waiting. The oldest has waited " (since(oldest, live.now())) "."
         }
@@ -405,6 +409,7 @@ fn oldest(live: &Live, status: &Status) -> Markup {
     let now = status.read_at;
     let delayed = status.oldest.iter().filter(|it| (now - it.due_at).as_seconds_f64() > LISTED_AFTER_SECONDS);
     let mut listed: Vec<_> = delayed.chain(&status.gates).collect();
+    listed.retain(|it| status.waits.oldest.iter().all(|wait| wait.message_id != it.row.id));
     listed.sort_by_key(|it| (it.due_at, it.row.id));
 
     let rows: Vec<_> = listed
