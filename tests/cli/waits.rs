@@ -160,6 +160,8 @@ async fn a_wait_behind_a_topic_names_the_setting() {
     let text = shop.run(&["blocked"]).stdout;
     let (_, command) = text.split_once("`wait-for-predecessors = false`, and run `").unwrap();
     shop.paste(&command.split('`').next().into(), "");
+    // A dispatcher does this within seconds.
+    execute(&shop.inbox, "SELECT outbox_place_next()").await;
     assert_eq!(shop.pending().await, ["Paid"]);
 }
 
