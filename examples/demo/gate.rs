@@ -87,8 +87,8 @@ pub(crate) async fn observe(
     let seen = board.elapsed();
     let delivered_then = board.delivered().total();
     board.state(&aggregate_id, "gated");
-    let gates = outbox.output(&["blocked", "--dead"]).await?;
-    board.say(&format!("{}:\n{}", outbox.quoted("blocked --dead"), gates.trim_end()));
+    let gates = outbox.output(&["blocked", "--aggregate", &aggregate_id]).await?;
+    board.say(&format!("{}:\n{}", outbox.quoted(&format!("blocked --aggregate {aggregate_id}")), gates.trim_end()));
 
     // An operator takes their time. Meanwhile the other aggregates must not notice.
     let ungated = board.expected() - GATED_ORDERS * LIFECYCLE.len() as u64;
