@@ -174,10 +174,19 @@ impl Backfill {
         }
     }
 
-    /// Tells the messages that it stores, or would store if it could do anything.
-    pub(super) fn selection(&self) -> impl Fn(Observation<'_>) -> bool {
+    /// Tells the messages that it stores, or would store if it could do anything. Use it for one comparison.
+    ///
+    /// With group batching, a message can be done before an earlier one is. It would be stored without its link, and
+    /// take effect first (P10). So it is left to its queue, or to a later run.
+    pub(super) fn selection(&self) -> impl FnMut(Observation<'_>) -> bool {
         let (survey, extent) = (&self.comparison.survey, self.extent());
+        let mut aggregate_with_unsent = None;
         move |observation| match (observation.standing, extent) {
+            (Standing::Unsent, _) => {
+                aggregate_with_unsent = Some(observation.message.aggregate_id.clone());
+                false
+            }
+            _ if aggregate_with_unsent.as_ref() == Some(&observation.message.aggregate_id) => false,
             (Standing::Absent { .. }, Extent::Waiting) => survey.completes_wait(observation),
             (Standing::Absent { .. }, Extent::All | Extent::Nothing) => survey.is_meant(observation.message),
             _ => false,
@@ -215,7 +224,7 @@ impl Backfill {
         };
 
         let (mut draft, mut reconciliation) = (draft.map_err(at(subject))?, self.link.start().await?);
-        let is_selected = self.selection();
+        let mut is_selected = self.selection();
 
         loop {
             let mut batch = Vec::new();

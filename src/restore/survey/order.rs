@@ -34,6 +34,8 @@ struct Trail {
     lacking: BTreeMap<Stream, Lacking>,
     /// The streams in which the operator's filter has left out an absent message since the last received one.
     left_out: BTreeSet<Stream>,
+    /// The producer has yet to send one of them. Ending a wait behind it would let the aggregate pass it.
+    has_unsent: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -94,12 +96,13 @@ impl Order {
                 self.note_passing(stream);
                 self.current.lacking.insert(stream.clone(), lacking);
             }
-            Standing::Excluded if waits.get(message).is_some() => {
+            Standing::Unsent => self.current.has_unsent = true,
+            Standing::Excluded if waits.get(message).is_some() && !self.current.has_unsent => {
                 self.note_passing(&Stream { has_wanted_type: true, ..stream.clone() });
                 let (aggregate_id, behind) = (message.aggregate_id.clone(), self.current.lacking.clone());
                 self.exclusions.push(Exclusion { aggregate_id, id: message.id, behind });
             }
-            Standing::Excluded | Standing::Erased | Standing::Unsent | Standing::Discarded => {}
+            Standing::Excluded | Standing::Erased | Standing::Discarded => {}
         }
     }
 
