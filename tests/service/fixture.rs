@@ -46,10 +46,15 @@ impl App {
     }
 
     pub(crate) async fn of(database: Database) -> Self {
-        let app = Self { pool: PgPool::connect(database.url()).await.unwrap(), database };
+        let app = Self::connected_to(database).await;
         app.sql("CREATE TABLE entries (position int GENERATED ALWAYS AS IDENTITY, value text)").await;
         app.sql("GRANT INSERT ON entries TO PUBLIC").await;
         app
+    }
+
+    /// For a database that has the ledger already.
+    pub(crate) async fn connected_to(database: Database) -> Self {
+        Self { pool: PgPool::connect(database.url()).await.unwrap(), database }
     }
 
     pub(crate) fn service(&self) -> Service {

@@ -13,6 +13,7 @@ mod guest;
 mod helpers;
 #[path = "../dispatcher/outage/log.rs"]
 mod log;
+mod losses;
 mod migration;
 mod monitoring;
 mod overtaking;
