@@ -1,5 +1,5 @@
 //! Upgrades from each released schema while producers write (P1, P2, P3).
-//! `make check-upgrade` does the same with the released programs.
+//! `make check-upgrade` does the same with the latest release's program.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

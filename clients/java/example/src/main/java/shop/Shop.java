@@ -15,12 +15,12 @@ class Shop {
 
     @Bean
     FlywayMigration outboxMigration() {
-        return FlywayMigration.outbox("2", "public", 50);
+        return FlywayMigration.outbox("2", "public", 53);
     }
 
     @Bean
     FlywayMigration inboxMigration() {
-        return FlywayMigration.inbox("3", "inbox", 50);
+        return FlywayMigration.inbox("3", "inbox", 53);
     }
 
     @Bean
