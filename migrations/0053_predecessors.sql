@@ -30,6 +30,8 @@ BEGIN
                o.id IN (SELECT unnest(lacking_cause)) AS lacks_cause
         FROM (SELECT * FROM outbox WHERE id > fixed_after ORDER BY id DESC LIMIT 100000) AS o
         WHERE o.created_at > now() - interval '7 days'
+          -- Migration 35 reports any other headers, which only a dropped constraint allows.
+          AND jsonb_typeof(o.headers) = 'object'
           AND NOT o.headers ? 'outbox-original-id'
     ), crowded AS (
         SELECT r.event_type

@@ -162,7 +162,7 @@ BEGIN
         (50, 'schedules', '03bf5900308bc58413bc43ae83581a262ab976413426b0998bd53823f128408e0b879b7c9aae5db627ac4a37025390e5'),
         (51, 'public functions', '5a56c3f7d2e38023f339ca1bcf0f52787fc8aceff3ede2482ff39d6165be3e5f38c2353a408e3a044f8798745b7a3bdb'),
         (52, 'reorder', '328a978c275ec8191f9e823bb0d0bc177ee6b5bfff78ff4a1ddec42dc67cfb681da3c407ab53826d8925cc66d4a3d204'),
-        (53, 'predecessors', 'f1671ec8240d6b3929ac21c11874beacdba7a488aacffe5ca43a8c3f555373be3ad29fd7bf338bacbf8ec9470dcfbc37')
+        (53, 'predecessors', 'f5cc3eb5cac42ec5de530edd784846b19dd2aa7422ed38f53f0b6bc3c9a2a4621afdb028f67b75e4a052491d088baaa1')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -13409,7 +13409,7 @@ END
 $$;
 $outbox_sql$),
 
-(53, 'predecessors', 'f1671ec8240d6b3929ac21c11874beacdba7a488aacffe5ca43a8c3f555373be3ad29fd7bf338bacbf8ec9470dcfbc37',
+(53, 'predecessors', 'f5cc3eb5cac42ec5de530edd784846b19dd2aa7422ed38f53f0b6bc3c9a2a4621afdb028f67b75e4a052491d088baaa1',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 53;',
 $outbox_sql$-- Lets an inbox wait for the predecessor that a message names. It rewrites no table.
 
@@ -13443,6 +13443,8 @@ BEGIN
                o.id IN (SELECT unnest(lacking_cause)) AS lacks_cause
         FROM (SELECT * FROM outbox WHERE id > fixed_after ORDER BY id DESC LIMIT 100000) AS o
         WHERE o.created_at > now() - interval '7 days'
+          -- Migration 35 reports any other headers, which only a dropped constraint allows.
+          AND jsonb_typeof(o.headers) = 'object'
           AND NOT o.headers ? 'outbox-original-id'
     ), crowded AS (
         SELECT r.event_type
