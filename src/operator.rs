@@ -27,6 +27,7 @@ pub(crate) mod recover;
 mod reorder;
 pub(crate) mod repair;
 pub(crate) mod resolution;
+mod single;
 #[cfg(feature = "cli")]
 pub(crate) mod stop_waiting;
 #[cfg(feature = "cli")]
@@ -38,13 +39,14 @@ pub(crate) use hold::{has_messages, holds, holds_from, stored_aggregates};
 pub(crate) use recover::recover;
 pub(crate) use resolution::{can_skip, replaced_contents};
 
-pub use action::{Action, Applied, Preview};
+pub use action::Action;
 pub use bulk::{Plan, Progress, Stopped};
 pub use erase::{EraseTarget, Erased, Erasure};
 pub use error::OperatorError;
 pub use hold::target::HoldTarget;
 pub use obstacle::{Obstacle, Risk};
 pub use reorder::{Moved, OrderObstacle, OrderRefused, Reordered};
+pub use single::{Applied, Preview};
 pub use view::{Viewed, view};
 pub use wait::{Delay, NotSent, Waited, wait_until_sent};
 

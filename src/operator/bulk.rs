@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::action::{Action, FLIGHT_TIMEOUT, RECORDED};
+use super::action::{Action, RECORDED};
 use super::error::{OperatorError, WAITING};
 use super::late::{InOrder, Order};
 use super::overrides::{Override, overrides};
@@ -16,6 +16,7 @@ use super::reorder::{OrderRefused, Reordered, TRANSIENT_TIMEOUT};
 use super::repair::Repaired;
 use super::resolution;
 use super::resolution::{Answer, Overtaken};
+use super::single::FLIGHT_TIMEOUT;
 use crate::inspect::blocked::{self, Blocked};
 use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
