@@ -177,7 +177,8 @@ impl Survey {
     /// Says so if the operator's `since` leaves out a message that was sent after the consumer had joined.
     pub(in crate::restore) fn hidden_loss(&self, syntax: &Syntax) -> Option<Question> {
         let is_loss = |(stream, older): (&Stream, &Older)| {
-            let follows_received = older.first_received_at.is_some_and(|time| Some(time) < older.last_absent_at);
+            // The messages of one batch share their time.
+            let follows_received = older.first_received_at.is_some_and(|time| Some(time) <= older.last_absent_at);
             match self.verdict(stream) {
                 Verdict::Meant => follows_received || older.had_joined,
                 Verdict::UnknownDestination => follows_received && stream.event_type.is_none(),
