@@ -3,7 +3,7 @@
 use clap::{Arg, Command};
 
 /// The commands that have too many options for a screen: those to show, and an example.
-const SHORT: [(&str, &[&str], &str); 13] = [
+const SHORT: [(&str, &[&str], &str); 14] = [
     (
         "run",
         &["queue-url", "route", "webhook", "retention", "listen"],
@@ -34,6 +34,11 @@ const SHORT: [(&str, &[&str], &str); 13] = [
         "outbox replace \"$ID\" --payload-file corrected.json --reason \"wrong currency\"",
     ),
     ("skip", &["reason", "aggregate", "cause", "dry-run", "yes"], "outbox skip \"$ID\" --reason \"a test order\""),
+    (
+        "restore",
+        &["producer", "consumer", "backup-time", "reason", "dry-run"],
+        "outbox restore --service billing --backup-time 2027-01-31T08:00:00Z --dry-run",
+    ),
     (
         "reconcile",
         &["consumer-database-url-file", "consumer-schema", "aggregate", "since", "repair", "reason"],

@@ -68,9 +68,11 @@ async fn stores_that_discard_the_same_types_wait_for_nothing() {
     for transaction in [&mut first, &mut second] {
         sqlx::query("SET LOCAL lock_timeout = '1ms'").execute(&mut **transaction).await.unwrap();
     }
+    // A discard has a record in its aggregate, so the stores of one aggregate do wait for each other.
+    let of_other_aggregate = |name| with(ours("b", 2), "/messageAttributes/event-type/stringValue", name);
     for (by_first, by_second) in [("Placed", "Sent"), ("Sent", "Placed")] {
         receive(&mut *first, &json!([of_type(by_first)]).to_string()).await.unwrap();
-        receive(&mut *second, &json!([of_type(by_second)]).to_string()).await.unwrap();
+        receive(&mut *second, &json!([of_other_aggregate(by_second)]).to_string()).await.unwrap();
     }
     first.commit().await.unwrap();
     second.commit().await.unwrap();

@@ -41,6 +41,7 @@ async fn a_message_that_arrives_late_is_followed_until_an_operator_decides() {
     pair.receive("shop", "a", [2]).await;
     let schedule = Schedule::with_verdict(&pair, OFTEN, 1).await;
 
+    sql(&pair.consumer, "UPDATE outbox SET first_tried_at = now()").await;
     pair.receive("shop", "a", [1]).await;
     eventually("it is late", || async { schedule.count("late").await == Some(1) }).await;
     assert_eq!(schedule.count("missing").await, Some(0));

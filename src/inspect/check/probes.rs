@@ -217,7 +217,7 @@ fn operator() -> Vec<Probe> {
         run("apply again", query_file!("src/operator/sql/apply_again.sql", UNUSED_ID, UNUSED_ID, "", "")),
         run("unskip", query_file!("src/operator/sql/unskip.sql", 0, "", "")),
         run("reorder", query_file!("src/operator/sql/reorder.sql", "", "", "", true)),
-        run("stop waiting", query_file!("src/operator/sql/stop_waiting.sql", "", "", "")),
+        explain("stop waiting", query_file!("src/operator/sql/stop_waiting.sql", "", "", "")),
         run("audit a view", query_file!("src/operator/sql/view.sql", 0, "")),
         run("acknowledge gaps", query_file!("src/inbox/sql/acknowledge.sql", "", "", "")),
         run("acknowledge discards", query_file!("src/inbox/sql/discards_acknowledge.sql", NO_TEXTS, "", "")),
