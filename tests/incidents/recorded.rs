@@ -164,7 +164,8 @@ async fn since_leaves_a_gap_and_an_earlier_loss_out_only_with_a_confirmation() {
     let chain = off_its_route_for_a_while().await;
     let asked = chain.restore("--producer orders").await;
     let options = format!("--producer orders,{}", quoted(&asked, "since="));
-    assert_eq!(chain.restore(&options).await.verdict(), (1, vec!["unclear"]));
+    // One question is about the aggregate that is cut in two, and one about the loss.
+    assert_eq!(chain.restore(&options).await.verdict(), (1, vec!["unclear", "unclear"]));
     assert_eq!(numbers(&chain.billing, INBOX).await, [1]);
 
     let confirmed = chain.restore(&format!("{options} --allow-gaps")).await;
