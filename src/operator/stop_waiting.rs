@@ -13,6 +13,9 @@ use crate::store::{Store, StoreError, failed};
 pub(crate) const CONSEQUENCE: &str = "Later messages are then applied without the missing ones, and no comparison or \
                                       repair looks for those any more. This cannot be undone";
 
+/// A link names only the nearest predecessor, so the inbox cannot list what is missing before that.
+pub(crate) const EARLIER_LOSSES: &str = "Earlier messages of the same aggregate may be missing too";
+
 /// An aggregate and all messages that it awaits, whether or not a successor is held back yet.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Awaited {

@@ -45,12 +45,11 @@ pub(super) fn of_result(backfill: &Backfill) -> Vec<Decision> {
         Decision::new(Topic::Missing, &link.subject, text)
     });
 
-    let sent = still_awaited(AtProducer::Sent);
-    let left_out = named(&sent).map(|named| {
+    // The producer still has these, so no command is offered that would give them up.
+    let left_out = named(&still_awaited(AtProducer::Sent)).map(|named| {
         let text = format!(
-            "it still waits for {named}, which a filter or an open decision leaves out: repeat this command \
-             without that. To go on without the messages instead, run {}",
-            stop_waiting(link, &sent)
+            "it still waits for {named}, which the producer has, but this command has left out: answer its questions, \
+             or repeat it with an earlier start and without a filter on types"
         );
         Decision::new(Topic::Awaited, &link.subject, text)
     });

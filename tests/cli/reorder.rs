@@ -68,7 +68,14 @@ async fn a_responder_admits_no_late_message() {
 async fn an_operator_can_end_a_wait() {
     let ran = with_a_wait().await.run("operator", &STOP_WAITING);
 
-    assert_eq!((ran.code, ran.stdout.as_str()), (0, "stopped waiting: 1 aggregate\n  a lacks shop/1\n"), "{ran}");
+    assert_eq!(
+        (ran.code, ran.stdout.as_str()),
+        (
+            0,
+            "stopped waiting: 1 aggregate\n  a lacks shop/1\nEarlier messages of the same aggregate may be missing too.\n"
+        ),
+        "{ran}"
+    );
 }
 
 #[tokio::test]

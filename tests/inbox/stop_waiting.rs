@@ -32,7 +32,10 @@ async fn it_lets_only_the_named_aggregate_continue() {
 
     let text = inbox.ok("stop-waiting a --reason=purged --yes");
 
-    assert_eq!(text, "stopped waiting: 1 aggregate\n  a lacks shop/1 (Placed)\n");
+    assert_eq!(
+        text,
+        "stopped waiting: 1 aggregate\n  a lacks shop/1 (Placed)\nEarlier messages of the same aggregate may be missing too.\n"
+    );
     assert_eq!(delivered(&inbox), [2, 3]);
 }
 

@@ -12,7 +12,7 @@ use crate::display::text::one_line;
 use crate::inbox;
 use crate::input::name::Name;
 use crate::input::values::not_blank;
-use crate::operator::stop_waiting::{Awaited, CONSEQUENCE, Stopped, awaited, stop_waiting};
+use crate::operator::stop_waiting::{Awaited, CONSEQUENCE, EARLIER_LOSSES, Stopped, awaited, stop_waiting};
 use crate::options::database::DatabaseArgs;
 use crate::store::Store;
 
@@ -87,7 +87,10 @@ async fn carry_out(
 ) -> anyhow::Result<()> {
     if !args.yes {
         let listed = first_lines(&waits, wait_line).join("\n");
-        let question = format!("this ends the wait of {}:\n{listed}\n{CONSEQUENCE}", aggregates(waits.len()));
+        let question = format!(
+            "this ends the wait of {}:\n{listed}\n{EARLIER_LOSSES}, so first run `outbox reconcile --repair`. {CONSEQUENCE}",
+            aggregates(waits.len())
+        );
         confirm(&question, waits.len(), "changed")?;
     }
 
@@ -109,9 +112,12 @@ fn text(Report { stopped, not_waiting, changed, dry_run }: &Report) -> String {
     let verb = if *dry_run { "would stop" } else { "stopped" };
     let mut lines = vec![format!("{verb} waiting: {}", aggregates(stopped.len()))];
     lines.extend(first_lines(stopped, wait_line));
+    if !stopped.is_empty() {
+        lines.push(format!("{EARLIER_LOSSES}."));
+    }
 
     for (ids, heading) in [
-        (not_waiting, "awaits no message, so check the spelling with `outbox blocked`:"),
+        (not_waiting, "awaits no message; `outbox blocked` lists the aggregates that do:"),
         (changed, "now awaits another message, so check that and repeat this:"),
     ] {
         if !ids.is_empty() {

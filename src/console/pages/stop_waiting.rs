@@ -22,7 +22,7 @@ use crate::console::ui::layout::{Page, Tone, empty, notice};
 use crate::console::ui::link::{self, aggregate_href, href};
 use crate::console::ui::text::{name, prose};
 use crate::model::gate_kind::GateKind;
-use crate::operator::stop_waiting::{Awaited, CONSEQUENCE, Stopped, awaited, stop_waiting};
+use crate::operator::stop_waiting::{Awaited, CONSEQUENCE, EARLIER_LOSSES, Stopped, awaited, stop_waiting};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -64,7 +64,7 @@ pub(crate) async fn show(
                 h2 { "Missing messages" }
                 ul.notes { @for missing in &wait.missing { li { (name(&missing.to_string())) } } }
                 p { (prose(GateKind::MissingPredecessor.guidance().check)) }
-                (notice(Tone::Bad, &html! { (CONSEQUENCE) "." }))
+                (notice(Tone::Bad, &html! { (EARLIER_LOSSES) ", so repair the inbox first. " (CONSEQUENCE) "." }))
                 @if live.allows_all(&user) {
                     form.stack method="post" action=(href("/stop-waiting", &[("outbox", &live.name), ("id", &address.id)])) aria-label="Stop waiting" {
                         input type="hidden" name="seen" value=(digest(wait));
