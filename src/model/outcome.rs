@@ -28,6 +28,9 @@ pub(crate) const RESPONSE: &str = "; response: ";
 /// The minimum delay of a handler's deferral.
 pub(crate) const MIN_DEFER: Duration = Duration::from_secs(1);
 
+/// Jitter lengthens a deferral by up to its delay divided by this.
+const DEFER_JITTER_DIVISOR: u32 = 5;
+
 /// The kind of a destination failure. Also used as a metric label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Trouble {
@@ -103,7 +106,7 @@ pub enum Outcome {
         error: String,
     },
     /// The application is not ready for this message. Does not count as an attempt. The message is
-    /// retried after `delay`, or becomes dead past the maximum age.
+    /// retried after `delay` and up to a fifth more, but at the latest at the maximum age. Past that, it becomes dead.
     Defer {
         /// How long to wait.
         delay: Duration,
@@ -281,6 +284,9 @@ impl Patience {
                 )),
             }),
             Outcome::Defer { delay, reason } => {
+                // Messages that were deferred together would otherwise return together.
+                let remaining = self.max_defer_age.saturating_sub(message.age);
+                let delay = delay.saturating_add(jitter(delay / DEFER_JITTER_DIVISOR)).min(remaining);
                 Some(Verdict::Defer { delay, error: clean(&format!("{DEFERRED}{reason}")) })
             }
             Outcome::Permanent { error } => Some(Verdict::Dead { error: clean(&error) }),
@@ -409,13 +415,25 @@ mod tests {
     }
 
     #[test]
-    fn a_deferral_waits_as_long_as_asked_and_dies_at_the_maximum_age() {
+    fn jitter_only_lengthens_a_deferral() {
+        let asked = Duration::from_secs(30);
+        let delay = |_| match verdict(1, Outcome::Defer { delay: asked, reason: String::new() }) {
+            Some(Verdict::Defer { delay, .. }) => delay,
+            other => panic!("{other:?} is no deferral"),
+        };
+
+        let delays: std::collections::BTreeSet<_> = (0..100).map(delay).collect();
+        assert!(delays.iter().all(|delay| (asked..=Duration::from_secs(36)).contains(delay)));
+        assert!(delays.len() > 1);
+    }
+
+    #[test]
+    fn a_deferral_ends_at_the_maximum_age_and_then_dies() {
         let patience = Patience::default();
-        let defer = || Outcome::Defer { delay: Duration::from_secs(30), reason: "no account yet".into() };
-        let just_younger = message(9, patience.max_defer_age.checked_sub(Duration::from_millis(1)).unwrap());
+        let defer = || Outcome::Defer { delay: Duration::MAX, reason: "no account yet".into() };
         assert_eq!(
-            patience.verdict(&just_younger, defer(), Duration::ZERO),
-            Some(Verdict::Defer { delay: Duration::from_secs(30), error: "deferred: no account yet".into() })
+            patience.verdict(&message(9, Duration::from_hours(20)), defer(), Duration::ZERO),
+            Some(Verdict::Defer { delay: Duration::from_hours(4), error: "deferred: no account yet".into() })
         );
         assert_eq!(
             patience.verdict(&message(1, patience.max_defer_age), defer(), Duration::ZERO),
