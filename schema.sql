@@ -224,7 +224,7 @@ ALTER SEQUENCE outbox_audit_id_seq SET LOGGED;
 
 --- constraint outbox_audit_action_known on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_action_known
-    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text, 'acknowledge'::text, 'add'::text, 'remove'::text, 'rename'::text, 'unskip'::text, 'heal'::text, 'reorder'::text, 'abandon'::text]));
+    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text, 'acknowledge'::text, 'add'::text, 'remove'::text, 'rename'::text, 'unskip'::text, 'heal'::text, 'reorder'::text, 'abandon'::text, 'not-executed'::text, 'supply-result'::text, 'keep-result'::text, 'discard-result'::text]));
 
 --- constraint outbox_audit_by_not_empty on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_by_not_empty
@@ -247,6 +247,26 @@ CREATE INDEX outbox_audit_aggregate ON outbox_audit USING btree (aggregate_id, i
 
 --- index outbox_audit_name on outbox_audit
 CREATE INDEX outbox_audit_name ON outbox_audit USING btree (kind, name, id);
+
+--- table outbox_call
+CREATE TABLE outbox_call (
+    message_id bigint NOT NULL,
+    called_at timestamp with time zone,
+    noted_at timestamp with time zone NOT NULL,
+    noted_tries bigint NOT NULL,
+    lease_version bigint NOT NULL,
+    is_key_expired boolean NOT NULL DEFAULT false,
+    answered_at timestamp with time zone,
+    result text
+);
+
+--- constraint outbox_call_pkey on outbox_call
+ALTER TABLE outbox_call ADD CONSTRAINT outbox_call_pkey
+    PRIMARY KEY (message_id);
+
+--- constraint outbox_call_result_has_time on outbox_call
+ALTER TABLE outbox_call ADD CONSTRAINT outbox_call_result_has_time
+    CHECK ((result IS NULL) = (answered_at IS NULL));
 
 --- table outbox_cause
 CREATE TABLE outbox_cause (
@@ -653,6 +673,16 @@ CREATE TABLE outbox_reconciliation (
 ALTER TABLE outbox_reconciliation ADD CONSTRAINT outbox_reconciliation_pkey
     PRIMARY KEY (consumer);
 
+--- table outbox_remote_type
+CREATE TABLE outbox_remote_type (
+    aggregate_type text NOT NULL,
+    event_type text NOT NULL
+);
+
+--- constraint outbox_remote_type_pkey on outbox_remote_type
+ALTER TABLE outbox_remote_type ADD CONSTRAINT outbox_remote_type_pkey
+    PRIMARY KEY (aggregate_type, event_type);
+
 --- table outbox_reopened
 CREATE TABLE outbox_reopened (
     aggregate_id text COLLATE "C" NOT NULL,
@@ -786,6 +816,17 @@ ALTER TABLE outbox_response ADD CONSTRAINT outbox_response_kind_known
 ALTER TABLE outbox_response ADD CONSTRAINT outbox_response_pkey
     PRIMARY KEY (message_id, kind, lease_version);
 
+--- table outbox_restore
+CREATE TABLE outbox_restore (
+    noted_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    backup_time timestamp with time zone,
+    arrives_until timestamp with time zone NOT NULL
+);
+
+--- constraint outbox_restore_pkey on outbox_restore
+ALTER TABLE outbox_restore ADD CONSTRAINT outbox_restore_pkey
+    PRIMARY KEY (noted_at);
+
 --- table outbox_sample
 CREATE TABLE outbox_sample (
     one boolean NOT NULL DEFAULT true,
@@ -863,6 +904,12 @@ CREATE SEQUENCE IF NOT EXISTS outbox_server;
 ALTER SEQUENCE outbox_server AS bigint INCREMENT 1
     MINVALUE 1 MAXVALUE 9223372036854775807 CACHE 1 NO CYCLE;
 ALTER SEQUENCE outbox_server SET LOGGED;
+
+--- sequence outbox_server_since
+CREATE SEQUENCE IF NOT EXISTS outbox_server_since;
+ALTER SEQUENCE outbox_server_since AS bigint INCREMENT 1
+    MINVALUE 1 MAXVALUE 9223372036854775807 CACHE 1 NO CYCLE;
+ALTER SEQUENCE outbox_server_since SET LOGGED;
 
 --- sequence outbox_sleep
 CREATE SEQUENCE IF NOT EXISTS outbox_sleep;
@@ -1200,6 +1247,8 @@ BEGIN
             END IF;
             -- Sends new INSERT statements to the lock above.
             PERFORM setval('outbox_server', 1);
+        ELSIF pg_sequence_last_value('outbox_server') IS NOT NULL THEN
+            PERFORM setval('outbox_server_since', (date_part('epoch', clock_timestamp()) * 1000000)::bigint);
         END IF;
         used := (SELECT o.id FROM outbox AS o ORDER BY o.id DESC LIMIT 1);
         used := greatest(pg_sequence_last_value(ids), used, 0);
@@ -1387,6 +1436,7 @@ BEGIN
            CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version,
            EXISTS (SELECT FROM outbox_audit AS a
                    WHERE a.kind = 'message' AND a.name = wanted::text) AS is_audited,
+           EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = wanted) AS has_call,
            (SELECT p.id FROM outbox AS p
             WHERE (p.aggregate_id, p.id) > (o.aggregate_id, coalesce(last_applied, 0))
               AND (p.aggregate_id, p.id) < (o.aggregate_id, o.id)
@@ -1441,6 +1491,9 @@ BEGIN
             IF moved_to IS NOT NULL OR outbox_requires_apply() THEN
                 PERFORM outbox_apply_check_predecessor(wanted, message.predecessor);
             END IF;
+        END IF;
+        IF message.has_call THEN
+            PERFORM outbox_apply_call(wanted, message.lease_version);
         END IF;
         INSERT INTO outbox_applied (message_id, revision, aggregate_id, lease_version, transaction_id)
         VALUES (wanted, key_revision, message.aggregate_id, message.lease_version,
@@ -1549,6 +1602,23 @@ BEGIN
                 jsonb_build_object('status', m.status, 'attempts', m.attempts, 'effect', effect),
                 jsonb_strip_nulls(jsonb_build_object('status', m.status, 'copy_id', copy_id)));
     END LOOP;
+END
+$function$;
+
+--- function outbox_apply_call(bigint, bigint)
+CREATE OR REPLACE FUNCTION outbox_apply_call(wanted bigint, version bigint)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    is_unread boolean;
+BEGIN
+    DELETE FROM outbox_call AS c WHERE c.message_id = wanted
+    RETURNING c.answered_at IS NOT NULL AND c.lease_version <> version INTO is_unread;
+    IF is_unread THEN
+        PERFORM outbox_apply_reject(wanted, 'has the result of a call to a provider, which this handler would '
+            'repeat: handle it with on_remote of version 0.10.0 or later, or skip it');
+    END IF;
 END
 $function$;
 
@@ -1823,6 +1893,43 @@ BEGIN
 END
 $function$;
 
+--- function outbox_begin_call(bigint, bigint, boolean, interval)
+CREATE OR REPLACE FUNCTION outbox_begin_call(wanted bigint, version bigint, was_tried boolean, key_lifetime interval)
+ RETURNS TABLE(result text, called_at timestamp with time zone, is_key_expired boolean)
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET lock_timeout TO '1s'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    IF outbox_lock_call(wanted, version, was_tried) THEN
+        RETURN QUERY
+            UPDATE outbox_call AS c
+            SET is_key_expired = (c.result IS NULL AND clock_timestamp() - c.called_at > key_lifetime) IS TRUE
+            WHERE c.message_id = wanted
+            RETURNING c.result, c.called_at, c.is_key_expired;
+    END IF;
+END
+$function$;
+
+--- function outbox_begin_restore(timestamp with time zone, interval)
+CREATE OR REPLACE FUNCTION outbox_begin_restore(backup_time timestamp with time zone, duration interval)
+ RETURNS timestamp with time zone
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    began_at CONSTANT timestamptz := clock_timestamp();
+BEGIN
+    INSERT INTO outbox_restore (noted_at, backup_time, arrives_until)
+    VALUES (began_at, outbox_begin_restore.backup_time, began_at + duration);
+    RETURN began_at;
+END
+$function$;
+
 --- function outbox_begin_wait(text, text, bigint)
 CREATE OR REPLACE FUNCTION outbox_begin_wait(aggregate text, sender text, missing_id bigint)
  RETURNS void
@@ -1858,6 +1965,42 @@ BEGIN
         last_error = 'MissingPredecessor: it waits for an earlier message of its aggregate'
     WHERE o.id = gate_id AND o.died_at IS NULL;
     INSERT INTO outbox_wait (aggregate_id, message_id) VALUES (aggregate, gate_id);
+END
+$function$;
+
+--- function outbox_called_at(bigint, boolean)
+CREATE OR REPLACE FUNCTION outbox_called_at(wanted bigint, was_tried boolean)
+ RETURNS timestamp with time zone
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+DECLARE
+    message record;
+    noted outbox_call;
+    called_at timestamptz;
+BEGIN
+    SELECT o.created_at, o.first_tried_at,
+           CASE WHEN o.headers ? 'outbox:source' THEN (o.headers ->> 'outbox:time')::timestamptz
+                ELSE greatest(o.created_at, o.scheduled_at) END AS enqueued_at
+    INTO message FROM outbox AS o WHERE o.id = wanted;
+
+    SELECT * INTO noted FROM outbox_call AS c WHERE c.message_id = wanted;
+    IF NOT FOUND THEN
+        called_at := least(
+            CASE WHEN was_tried THEN message.first_tried_at END,
+            (SELECT f.failed_at FROM outbox_failure AS f WHERE (f.message_id, f.number) = (wanted, 1)));
+    ELSIF outbox_failed_tries(wanted) > noted.noted_tries THEN
+        called_at := coalesce(noted.called_at, noted.noted_at);
+    ELSE
+        called_at := noted.called_at;
+    END IF;
+
+    -- Lost commits may have held a try. It began after the backup, and after the message was enqueued.
+    RETURN coalesce(called_at, (
+        SELECT min(greatest(r.backup_time, message.enqueued_at))
+        FROM outbox_restore AS r
+        WHERE message.enqueued_at < r.noted_at AND message.created_at <= r.arrives_until
+          AND r.noted_at > coalesce(noted.noted_at, '-infinity')));
 END
 $function$;
 
@@ -2525,6 +2668,71 @@ BEGIN
 END
 $function$;
 
+--- function outbox_decide_call(bigint[], bigint[], text, text, text, text, text)
+CREATE OR REPLACE FUNCTION outbox_decide_call(ids bigint[], lease_versions bigint[], expected_status text, decision text, answer text, operator_name text, why text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET lock_timeout TO '5s'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    seen record;
+    message record;
+    was outbox_call;
+BEGIN
+    FOR seen IN SELECT * FROM unnest(ids, lease_versions) AS s (id, lease_version) ORDER BY s.id LOOP
+        SELECT o.aggregate_id, o.status, o.attempts, o.lease_version INTO message
+        FROM outbox AS o WHERE o.id = seen.id FOR UPDATE;
+        CONTINUE WHEN (message.status, message.lease_version) IS DISTINCT FROM (expected_status, seen.lease_version);
+
+        PERFORM outbox_note_tries(seen.id, true);
+        SELECT * INTO STRICT was FROM outbox_call AS c WHERE c.message_id = seen.id;
+
+        CASE decision
+        WHEN 'not-executed' THEN
+            IF was.answered_at IS NOT NULL THEN
+                RAISE EXCEPTION 'the call of message % has succeeded: retry it without --not-executed', seen.id
+                    USING ERRCODE = 'object_not_in_prerequisite_state';
+            END IF;
+            UPDATE outbox_call AS c SET called_at = NULL, is_key_expired = false WHERE c.message_id = seen.id;
+        WHEN 'supply-result' THEN
+            UPDATE outbox_call AS c SET result = answer, answered_at = now(), is_key_expired = false
+            WHERE c.message_id = seen.id;
+        WHEN 'discard-result' THEN
+            CONTINUE WHEN was.answered_at IS NULL;
+            UPDATE outbox_call AS c SET called_at = least(c.called_at, c.answered_at), result = NULL, answered_at = NULL
+            WHERE c.message_id = seen.id;
+        WHEN 'keep-result' THEN
+            CONTINUE WHEN was.answered_at IS NULL;
+        END CASE;
+
+        INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
+        VALUES (operator_name, decision, 'message', seen.id::text, message.aggregate_id, why,
+                jsonb_strip_nulls(jsonb_build_object(
+                    'status', message.status, 'attempts', message.attempts,
+                    'called_at', was.called_at, 'answered_at', was.answered_at)),
+                jsonb_build_object('status', message.status));
+    END LOOP;
+END
+$function$;
+
+--- function outbox_declare_remote_types(text[], text[])
+CREATE OR REPLACE FUNCTION outbox_declare_remote_types(aggregate_types text[], event_types text[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    INSERT INTO outbox_remote_type (aggregate_type, event_type)
+    SELECT * FROM unnest(aggregate_types, event_types) ORDER BY 1, 2
+    ON CONFLICT DO NOTHING;
+END
+$function$;
+
 --- function outbox_delete_replaced()
 CREATE OR REPLACE FUNCTION outbox_delete_replaced()
  RETURNS trigger
@@ -2538,6 +2746,7 @@ BEGIN
     IF TG_OP = 'TRUNCATE' THEN
         DELETE FROM outbox_replaced WHERE true;
         DELETE FROM outbox_failure WHERE true;
+        DELETE FROM outbox_call WHERE true;
         DELETE FROM outbox_cause WHERE true;
         DELETE FROM outbox_repeat WHERE true;
         DELETE FROM outbox_unhandled WHERE true;
@@ -2554,6 +2763,9 @@ BEGIN
     END IF;
     IF EXISTS (SELECT FROM outbox_failure) THEN
         DELETE FROM outbox_failure AS f WHERE f.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_call) THEN
+        DELETE FROM outbox_call AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     END IF;
     IF EXISTS (SELECT FROM outbox_repeat) THEN
         UPDATE outbox_repeat AS p SET body = NULL WHERE p.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
@@ -2659,6 +2871,34 @@ BEGIN
 END
 $function$;
 
+--- function outbox_end_call(bigint, bigint, boolean, text, text)
+CREATE OR REPLACE FUNCTION outbox_end_call(wanted bigint, version bigint, was_tried boolean, ending text, answer text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET lock_timeout TO '1s'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    IF NOT outbox_lock_call(wanted, version, was_tried) THEN
+        RETURN false;
+    END IF;
+
+    CASE ending
+    WHEN 'answered' THEN
+        UPDATE outbox_call AS c SET result = answer, answered_at = now() WHERE c.message_id = wanted;
+    WHEN 'not_executed' THEN
+        UPDATE outbox_call AS c SET noted_at = clock_timestamp(), noted_tries = outbox_failed_tries(wanted) + 1
+        WHERE c.message_id = wanted;
+    WHEN 'recorded' THEN
+        DELETE FROM outbox_call AS c WHERE c.message_id = wanted;
+    END CASE;
+    RETURN FOUND;
+END
+$function$;
+
 --- function outbox_end_catch_up(integer)
 CREATE OR REPLACE FUNCTION outbox_end_catch_up(consumer integer)
  RETURNS boolean
@@ -2679,6 +2919,19 @@ BEGIN
       AND NOT EXISTS (SELECT FROM outbox_direct_route AS r
                       WHERE r.consumer_id = consumer AND r.unlisted_since IS NOT NULL);
     RETURN FOUND;
+END
+$function$;
+
+--- function outbox_end_restore(timestamp with time zone)
+CREATE OR REPLACE FUNCTION outbox_end_restore(since timestamp with time zone)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    UPDATE outbox_restore AS r SET arrives_until = clock_timestamp()
+    WHERE r.noted_at >= since AND r.arrives_until > clock_timestamp();
 END
 $function$;
 
@@ -2852,6 +3105,7 @@ BEGIN
         WHERE o.id = next_id;
         DELETE FROM outbox_replaced AS r WHERE r.message_id = next_id;
         DELETE FROM outbox_failure AS f WHERE f.message_id = next_id;
+        DELETE FROM outbox_call AS c WHERE c.message_id = next_id;
         WITH redacted AS (
             UPDATE outbox_audit AS a SET before = a.before - 'last_error'
             WHERE a.kind = 'message' AND a.name = ANY (audited_names) AND a.before ? 'last_error'
@@ -2945,6 +3199,18 @@ BEGIN
 
     PERFORM outbox_place(m.aggregate_id) FROM (SELECT DISTINCT unnest(aggregate_ids)) AS m (aggregate_id);
     RETURN excluded;
+END
+$function$;
+
+--- function outbox_failed_tries(bigint)
+CREATE OR REPLACE FUNCTION outbox_failed_tries(wanted bigint)
+ RETURNS bigint
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    RETURN coalesce(
+        (SELECT f.number FROM outbox_failure AS f WHERE f.message_id = wanted ORDER BY f.number DESC LIMIT 1), 0);
 END
 $function$;
 
@@ -3232,6 +3498,22 @@ CREATE OR REPLACE FUNCTION outbox_inbox_key()
 AS $function$
 BEGIN
     RETURN extract(epoch FROM pg_postmaster_start_time()) || '/' || pg_relation_filepath('outbox_watermark');
+END
+$function$;
+
+--- function outbox_intact_since()
+CREATE OR REPLACE FUNCTION outbox_intact_since()
+ RETURNS timestamp with time zone
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    -- Nothing was stored since the server changed, so that change has no time yet.
+    IF pg_sequence_last_value('outbox_server') <> outbox_server_key() THEN
+        RETURN now();
+    END IF;
+    RETURN greatest(pg_postmaster_start_time(), to_timestamp(pg_sequence_last_value('outbox_server_since') / 1e6));
 END
 $function$;
 
@@ -3658,6 +3940,28 @@ BEGIN
 END
 $function$;
 
+--- function outbox_lock_call(bigint, bigint, boolean)
+CREATE OR REPLACE FUNCTION outbox_lock_call(wanted bigint, version bigint, was_tried boolean)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    message record;
+BEGIN
+    SELECT o.status, o.lease_version INTO message FROM outbox AS o WHERE o.id = wanted FOR KEY SHARE;
+    IF (message.status, message.lease_version) IS DISTINCT FROM ('processing', version) THEN
+        RETURN false;
+    END IF;
+
+    PERFORM set_config('synchronous_commit', 'off', true);
+    PERFORM FROM outbox_call AS c WHERE c.message_id = wanted AND c.lease_version = version FOR UPDATE;
+    IF NOT FOUND THEN
+        PERFORM outbox_note_tries(wanted, was_tried);
+    END IF;
+    RETURN true;
+END
+$function$;
+
 --- function outbox_lock_consumer(integer, text, timestamp with time zone, timestamp with time zone)
 CREATE OR REPLACE FUNCTION outbox_lock_consumer(consumer integer, known_key text, suspected timestamp with time zone, read_on timestamp with time zone)
  RETURNS boolean
@@ -3791,6 +4095,24 @@ AS $function$
 BEGIN
     UPDATE outbox_direct_consumer AS c SET answered_at = greatest(c.answered_at, asked_at)
     WHERE c.id = consumer AND c.server_key = answered_on;
+END
+$function$;
+
+--- function outbox_note_tries(bigint, boolean)
+CREATE OR REPLACE FUNCTION outbox_note_tries(wanted bigint, was_tried boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    INSERT INTO outbox_call AS c (message_id, called_at, noted_at, noted_tries, lease_version)
+    SELECT o.id, outbox_called_at(o.id, was_tried),
+           -- A first try is noted only when it has ended, but began with its claim.
+           CASE WHEN was_tried THEN clock_timestamp() ELSE coalesce(o.first_tried_at, clock_timestamp()) END,
+           outbox_failed_tries(o.id), o.lease_version
+    FROM outbox AS o WHERE o.id = wanted
+    ON CONFLICT (message_id) DO UPDATE
+    SET called_at = excluded.called_at, noted_at = excluded.noted_at, noted_tries = excluded.noted_tries,
+        lease_version = excluded.lease_version;
 END
 $function$;
 
@@ -4814,13 +5136,19 @@ BEGIN
             USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
 
+    IF OLD.status = 'dead' AND NEW.status = 'pending' AND EXISTS (
+        SELECT FROM outbox_call AS c WHERE c.message_id = OLD.id AND c.is_key_expired)
+    THEN
+        RAISE EXCEPTION 'message % may have been executed by a provider that no longer knows its key: look it up '
+            'there, and run `outbox retry` with --result-file or --not-executed', OLD.id
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+
     -- The lock on the message serializes these writes.
     UPDATE outbox_failure AS f SET is_open = is_retried
     WHERE (f.message_id, f.number) = (NEW.id, 1) AND f.is_open <> is_retried;
     IF has_failed THEN
-        next_number := 1 + coalesce(
-            (SELECT f.number FROM outbox_failure AS f WHERE f.message_id = NEW.id
-             ORDER BY f.number DESC LIMIT 1), 0);
+        next_number := outbox_failed_tries(NEW.id) + 1;
         INSERT INTO outbox_failure (message_id, number, is_open, error_code, error)
         VALUES (NEW.id, next_number, is_retried AND next_number = 1, NEW.error_code,
                 left(NEW.last_error, 500))
@@ -5175,6 +5503,7 @@ BEGIN
         -- A successor may have died for lack of the late message. Every other gate needs its own decision.
         new_status := CASE
             WHEN was.is_admitted THEN 'pending'
+            WHEN EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = new_id AND c.is_key_expired) THEN was.status
             WHEN was.lease_version > 0 AND was.died_at IS NOT NULL AND was.last_error NOT LIKE 'Crashed:%'
             THEN 'pending'
             ELSE was.status END;
@@ -5212,6 +5541,9 @@ DECLARE
     is_copy boolean;
     has_older_key boolean;
 BEGIN
+    -- The time of its first try is about to go, but may be that of a call.
+    PERFORM outbox_note_tries(o.id, true) FROM outbox AS o WHERE o.id = old_id AND o.first_tried_at IS NOT NULL;
+
     -- With an earlier first try, `outbox verify` would take it to have overtaken the late message.
     UPDATE outbox AS o SET id = DEFAULT, first_tried_at = NULL, done_below = NULL
     WHERE o.id = old_id
@@ -5225,6 +5557,7 @@ BEGIN
     UPDATE outbox_repeat SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_replaced SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_failure SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_call SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_response SET message_id = new_id WHERE message_id = old_id;
     -- This column has no index.
     IF is_copy THEN
@@ -7022,6 +7355,9 @@ REVOKE EXECUTE ON FUNCTION outbox_apply_admits_late(bigint) FROM PUBLIC;
 --- revoke EXECUTE on outbox_apply_again(bigint[], bigint[], text, text)
 REVOKE EXECUTE ON FUNCTION outbox_apply_again(bigint[], bigint[], text, text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_apply_call(bigint, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_apply_call(bigint, bigint) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_apply_check_predecessor(bigint, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_apply_check_predecessor(bigint, bigint) FROM PUBLIC;
 
@@ -7067,8 +7403,17 @@ REVOKE EXECUTE ON FUNCTION outbox_await_restore(integer, text, timestamp with ti
 --- revoke EXECUTE on outbox_backfilled_from(integer, timestamp with time zone, timestamp with time zone)
 REVOKE EXECUTE ON FUNCTION outbox_backfilled_from(integer, timestamp with time zone, timestamp with time zone) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_begin_call(bigint, bigint, boolean, interval)
+REVOKE EXECUTE ON FUNCTION outbox_begin_call(bigint, bigint, boolean, interval) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_begin_restore(timestamp with time zone, interval)
+REVOKE EXECUTE ON FUNCTION outbox_begin_restore(timestamp with time zone, interval) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_begin_wait(text, text, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_begin_wait(text, text, bigint) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_called_at(bigint, boolean)
+REVOKE EXECUTE ON FUNCTION outbox_called_at(bigint, boolean) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_check_reader()
 REVOKE EXECUTE ON FUNCTION outbox_check_reader() FROM PUBLIC;
@@ -7118,6 +7463,12 @@ REVOKE EXECUTE ON FUNCTION outbox_compat_verdict(outbox_verdict) FROM PUBLIC;
 --- revoke EXECUTE on outbox_complete_rename(integer)
 REVOKE EXECUTE ON FUNCTION outbox_complete_rename(integer) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_decide_call(bigint[], bigint[], text, text, text, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_decide_call(bigint[], bigint[], text, text, text, text, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_declare_remote_types(text[], text[])
+REVOKE EXECUTE ON FUNCTION outbox_declare_remote_types(text[], text[]) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_delete_replaced()
 REVOKE EXECUTE ON FUNCTION outbox_delete_replaced() FROM PUBLIC;
 
@@ -7130,8 +7481,14 @@ GRANT EXECUTE ON FUNCTION outbox_due_at(timestamp with time zone, timestamp with
 --- revoke EXECUTE on outbox_effects(bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_effects(bigint[]) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_end_call(bigint, bigint, boolean, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_end_call(bigint, bigint, boolean, text, text) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_end_catch_up(integer)
 REVOKE EXECUTE ON FUNCTION outbox_end_catch_up(integer) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_end_restore(timestamp with time zone)
+REVOKE EXECUTE ON FUNCTION outbox_end_restore(timestamp with time zone) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_enqueue(text, text, text, jsonb, jsonb, timestamp with time zone, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_enqueue(text, text, text, jsonb, jsonb, timestamp with time zone, boolean) FROM PUBLIC;
@@ -7153,6 +7510,9 @@ GRANT EXECUTE ON FUNCTION outbox_excess(text, text, jsonb, jsonb, boolean, text)
 
 --- revoke EXECUTE on outbox_exclude(text, text[], bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_exclude(text, text[], bigint[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_failed_tries(bigint)
+REVOKE EXECUTE ON FUNCTION outbox_failed_tries(bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_fall_behind(text)
 REVOKE EXECUTE ON FUNCTION outbox_fall_behind(text) FROM PUBLIC;
@@ -7192,6 +7552,9 @@ GRANT EXECUTE ON FUNCTION outbox_inbox_is_held(text) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_inbox_key()
 REVOKE EXECUTE ON FUNCTION outbox_inbox_key() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_intact_since()
+REVOKE EXECUTE ON FUNCTION outbox_intact_since() FROM PUBLIC;
 
 --- grant EXECUTE on outbox_invalid_part(text, text, text, jsonb, jsonb, boolean)
 GRANT EXECUTE ON FUNCTION outbox_invalid_part(text, text, text, jsonb, jsonb, boolean) TO PUBLIC;
@@ -7238,6 +7601,9 @@ GRANT EXECUTE ON FUNCTION outbox_location() TO PUBLIC;
 --- revoke EXECUTE on outbox_lock_aggregates(text[])
 REVOKE EXECUTE ON FUNCTION outbox_lock_aggregates(text[]) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_lock_call(bigint, bigint, boolean)
+REVOKE EXECUTE ON FUNCTION outbox_lock_call(bigint, bigint, boolean) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_lock_consumer(integer, text, timestamp with time zone, timestamp with time zone)
 REVOKE EXECUTE ON FUNCTION outbox_lock_consumer(integer, text, timestamp with time zone, timestamp with time zone) FROM PUBLIC;
 
@@ -7252,6 +7618,9 @@ REVOKE EXECUTE ON FUNCTION outbox_new_message_insert() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_note_answer(integer, text, timestamp with time zone)
 REVOKE EXECUTE ON FUNCTION outbox_note_answer(integer, text, timestamp with time zone) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_note_tries(bigint, boolean)
+REVOKE EXECUTE ON FUNCTION outbox_note_tries(bigint, boolean) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_note_watermark(integer, text, timestamp with time zone)
 REVOKE EXECUTE ON FUNCTION outbox_note_watermark(integer, text, timestamp with time zone) FROM PUBLIC;

@@ -1,5 +1,7 @@
 //! How the commands, the console and the checks of a start word their results.
 
+#[cfg(feature = "cli")]
+pub(crate) mod calls;
 pub(crate) mod consumers;
 #[cfg(feature = "cli")]
 pub(crate) mod contradictions;

@@ -52,6 +52,7 @@ pub(crate) mod gaps;
 pub mod handler;
 #[cfg_attr(not(feature = "sqs"), expect(unreachable_pub, reason = "only that feature exports its error"))]
 pub(crate) mod receiving;
+pub(crate) mod restores;
 pub(crate) mod rollback;
 pub(crate) mod subscription;
 

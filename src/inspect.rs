@@ -3,6 +3,7 @@
 pub(crate) mod audit;
 pub(crate) mod behind;
 pub(crate) mod blocked;
+pub(crate) mod calls;
 pub(crate) mod chain;
 pub(crate) mod check;
 pub(crate) mod gate_kinds;

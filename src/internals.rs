@@ -138,7 +138,7 @@ pub async fn resolve(
     by: &str,
     reason: Option<&str>,
 ) -> Result<Vec<MessageId>, StoreError> {
-    resolution::resolve(store, deaths, Status::Dead, answer, by, reason, false).await
+    resolution::resolve(store, deaths, Status::Dead, answer, by, reason).await
 }
 
 /// Resolves one message by that statement, without the checks and waits of an `Action`.

@@ -113,9 +113,10 @@
 //! * **P6 Database time only** for everything compared in SQL. A worker times its lease with a
 //!   monotonic clock read *before* the claim was sent, and stops before the lease expires.
 //! * **P7 An outage spends no attempts.** Failures of the broker, network, credentials or
-//!   destination bring no row closer to `dead`. Only failures caused by the message count. There is one
-//!   exception: an event becomes a gate if its Rust function was alone in flight during three deaths
-//!   of its process, with another message's success before each, whoever killed it.
+//!   destination bring no row closer to `dead`. Only failures caused by the message count. There are two
+//!   exceptions. An event becomes a gate if its Rust function was alone in flight during three deaths
+//!   of its process, with another message's success before each, whoever killed it. It also does if an earlier
+//!   call may have reached its provider, and is older than the lifetime of its idempotency key.
 //! * **P8 Bounded cost.** A claim's cost depends on what it returns, not on the backlog, retained
 //!   `done` rows, the depth of a hot aggregate or the number of gates. Blocked rows are scanned
 //!   until they are parked.

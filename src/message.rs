@@ -25,6 +25,10 @@ pub(crate) const REVISION_HEADER: &str = "outbox:revision";
 /// The reserved header with the id in a message's idempotency key, if a late message has given the
 /// message another one since. It is never stored.
 const FORMER_ID_HEADER: &str = "outbox:former-id";
+/// The reserved header that tells a Rust function how many tries of its message have failed. It is there whenever
+/// the message may have been tried, and is never stored.
+#[cfg(feature = "dispatcher")]
+pub(crate) const FAILED_TRIES_HEADER: &str = "outbox:failed-tries";
 /// The reserved header in which a publisher gets a message's link to its predecessor. It is never stored.
 #[cfg(feature = "dispatcher")]
 pub(crate) const LINK_HEADER: &str = "outbox:link";
@@ -190,6 +194,12 @@ impl Message {
     pub(crate) fn set_key(&mut self, former_id: Option<MessageId>, revision: Option<i64>) {
         self.set_header(FORMER_ID_HEADER, former_id.map(|id| id.to_string()).as_deref());
         self.set_header(REVISION_HEADER, revision.map(|revision| revision.to_string()).as_deref());
+    }
+
+    /// For a Rust function: whether it was tried before, perhaps under another id or in commits that are lost.
+    #[cfg(feature = "dispatcher")]
+    pub(crate) fn may_have_been_tried(&self) -> bool {
+        self.first_tried.is_some() || self.headers_json.contains(FAILED_TRIES_HEADER)
     }
 
     /// Sets or removes a header, and keeps the text of the other values.

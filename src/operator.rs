@@ -14,6 +14,7 @@
 
 mod action;
 mod bulk;
+mod calls;
 mod erase;
 mod error;
 pub(crate) mod hold;
@@ -41,6 +42,7 @@ pub(crate) use resolution::{can_skip, replaced_contents};
 
 pub use action::Action;
 pub use bulk::{Plan, Progress, Stopped};
+pub use calls::CallDecision;
 pub use erase::{EraseTarget, Erased, Erasure};
 pub use error::OperatorError;
 pub use hold::target::HoldTarget;

@@ -65,6 +65,8 @@ pub(crate) struct SelectedEventType {
     pub(crate) event_type: String,
     /// Its requests in flight. `None`: the dispatcher's `concurrency`.
     pub(crate) concurrency: Option<u32>,
+    /// How long the steps of one request can take together. Each has a timeout of its own.
+    pub(crate) max_duration: Duration,
 }
 
 impl SelectedEventType {

@@ -103,9 +103,16 @@ impl Restore {
         let mut notes = Vec::new();
         for local in &mut self.locals {
             notes.extend(local.recover(mandate).await?);
+            if local.has_handler {
+                local.note_lost_commits(self.request.backup_time).await?;
+            }
         }
         Box::pin(self.backfill(mandate, stop, observe, count_paid)).await?;
+
         let mut report = self.conclude(stop).await?;
+        for (local, _) in self.locals.iter().zip(&report.schemas).filter(|(_, it)| it.is_backfilled != Some(false)) {
+            local.note_return_of_messages(DateTime::UNIX_EPOCH).await?;
+        }
         report.notes.extend(notes);
         Ok(report)
     }

@@ -33,7 +33,7 @@ pub(crate) mod url;
 #[doc(hidden)]
 pub use bounds::Position;
 pub use error::StoreError;
-pub(crate) use error::failed;
+pub(crate) use error::{failed, has_sqlstate};
 pub use login::{Account, Login, Said};
 pub(crate) use login::{Address, is_refused};
 #[doc(hidden)]

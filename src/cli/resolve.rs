@@ -79,7 +79,7 @@ async fn one(
     if bulk.dry_run {
         let (document, text) = (json!({ "id": id, "dry_run": true }), format!("message {id} would be {verb}"));
         let others = Others { moved, reordered, is_dry_run: true };
-        let caveats = Caveats { obstacle: None, risk: action.replacement_risk(store, id).await? };
+        let caveats = Caveats { obstacle: None, risk: action.foreseen_risk(store, id).await? };
         return write(output, document, text, &caveats, &overrides, &others);
     }
 

@@ -54,7 +54,7 @@ impl Store {
         by: &str,
         reason: Option<&str>,
     ) -> Result<Vec<MessageId>, StoreError> {
-        resolution::resolve(self, deaths, Status::Dead, answer, by, reason, false).await
+        resolution::resolve(self, deaths, Status::Dead, answer, by, reason).await
     }
 
     #[deprecated(since = "0.5.0", note = "use `operator::Action::dry_run`")]

@@ -30,9 +30,9 @@ use self::record::{Accepted, ServerRecord, fenced};
 use self::verdict::Wait;
 use super::catch_up::{PayError, Payer};
 use super::{debts, standing};
+use crate::inbox::restores;
 use crate::model::server::ServerKey;
-#[cfg(feature = "cli")]
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, has_sqlstate};
 use crate::transport::inbox::watermark::{self, Tracking, Watermark};
 
 mod comparison;
@@ -41,6 +41,9 @@ pub(crate) mod verdict;
 
 #[cfg(feature = "cli")]
 pub(crate) use comparison::purged_before;
+
+/// The messages of a loss that heals by itself count as coming back for this long.
+const HEALED_WITHIN: Duration = Duration::from_hours(1);
 
 /// What one step has left to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,6 +180,11 @@ impl Healer {
             return self.wait(&record, wait).await;
         }
         let loss = findings.loss;
+        // `outbox restore` has noted an approved loss, and knows its time better.
+        if loss.messages > 0 && !watermark.is_approved {
+            self.payer.query(|inbox| note_lost_commits(inbox, &watermark)).await?;
+        }
+
         let server =
             Accepted { key: Some(&watermark.key), watermark: Some(watermark.complete_until), loss: Some(loss) };
         record.accept(&self.payer.store, server, &self.owner).await?;
@@ -221,6 +229,16 @@ impl Healer {
             warn!(queue = %self.payer.inbox, "an inbox has a new server, and cannot be checked for lost messages; reconcile it");
         }
         Ok(Progress::Settled)
+    }
+}
+
+/// An inbox of 0.9.0 takes no such note.
+async fn note_lost_commits(inbox: &Store, watermark: &Watermark) -> Result<(), StoreError> {
+    const UNDEFINED_FUNCTION: &str = "42883";
+
+    match restores::begin(inbox, Some(watermark.complete_until), HEALED_WITHIN).await {
+        Err(StoreError::Query { source, .. }) if has_sqlstate(&source, &[UNDEFINED_FUNCTION]) => Ok(()),
+        noted => noted.map(drop),
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use self::attribution::{Attribution, FinishedRequest, Judgement, RequestHistory};
 use self::bottleneck::{BottleneckMeter, FailureRun};
 use self::breaker::{Breaker, BreakerSignal, BreakerTransition, SendAccess};
+use self::call_rate::CallRate;
 use self::limit::{ConcurrencyLimit, RequestEnding};
 use self::outages::{Outage, Outages};
 use self::policy::{Concurrency, Policy, Prefetch, TypeSet};
@@ -28,6 +29,7 @@ use crate::telemetry::repeated::{LogRateLimiter, repeated};
 mod attribution;
 mod bottleneck;
 pub(super) mod breaker;
+mod call_rate;
 mod limit;
 pub(super) mod outages;
 mod pace;
@@ -54,7 +56,11 @@ pub(super) struct Destinations {
     max_defer_age: Duration,
     targets: Mutex<HashMap<Destination, Arc<PublishTarget>>>,
     pub(super) outages: Arc<Outages>,
+    last_function_success: LastSuccess,
 }
+
+/// The latest start of a request in which any Rust function of this dispatcher has succeeded.
+type LastSuccess = Arc<Mutex<Option<Instant>>>;
 
 /// One destination, with its policy and its state.
 #[derive(Debug)]
@@ -70,6 +76,7 @@ pub(super) struct PublishTarget {
     pub(super) max_concurrency: u32,
     state: Mutex<PublishTargetState>,
     outages: Arc<Outages>,
+    last_function_success: LastSuccess,
     overloaded: LogRateLimiter,
     decreased: LogRateLimiter,
 }
@@ -83,6 +90,8 @@ struct PublishTargetState {
     /// Only with [`Concurrency::Adaptive`].
     limit: Option<ConcurrencyLimit>,
     last_decrease: Option<(DecreaseCause, Instant)>,
+    /// Only for an event type whose provider has throttled it lately.
+    call_rate: Option<CallRate>,
     /// Whether the claimer has more to claim for it.
     awaits_claim: bool,
     in_flight: usize,
@@ -119,6 +128,7 @@ pub(super) struct RequestStart {
     /// Set if the request is a slowed retry.
     retry: Option<RetryStart>,
     before: RequestHistory,
+    last_function_success: Option<Instant>,
     met_overload: bool,
 }
 
@@ -151,6 +161,7 @@ impl Destinations {
             max_defer_age: config.patience.max_defer_age,
             targets: Mutex::default(),
             outages: Arc::default(),
+            last_function_success: Arc::default(),
         };
         for destination in publisher.destinations() {
             destinations.target(&destination, publisher);
@@ -187,6 +198,7 @@ impl Destinations {
                     .with_min(self.min_concurrency as usize)
             }),
             last_decrease: None,
+            call_rate: None,
             awaits_claim: false,
             in_flight: 0,
             bottleneck: (policy.prefetch == Prefetch::Slots).then(|| BottleneckMeter::new(now)),
@@ -211,6 +223,7 @@ impl Destinations {
             max_concurrency,
             state: Mutex::new(state),
             outages: Arc::clone(&self.outages),
+            last_function_success: Arc::clone(&self.last_function_success),
             overloaded: LogRateLimiter::default(),
             decreased: LogRateLimiter::default(),
         }
@@ -218,6 +231,12 @@ impl Destinations {
 
     pub(super) fn all(&self) -> Vec<Arc<PublishTarget>> {
         lock(&self.targets).values().cloned().collect()
+    }
+
+    /// How long the slowest request can take.
+    pub(super) fn longest_request(&self) -> Duration {
+        let of_event_type = |target: &Arc<PublishTarget>| Some(target.destination.event_type()?.max_duration);
+        self.all().iter().filter_map(of_event_type).fold(self.publish_timeout, Duration::max)
     }
 
     /// The limit and the bottleneck of each of a handler's destinations.
@@ -243,6 +262,13 @@ impl Destinations {
     pub(super) fn types_where(&self, applies: impl Fn(&Policy) -> bool) -> TypeSet {
         let mut types = TypeSet::default();
         self.all().iter().filter(|target| applies(&target.policy)).for_each(|target| types.add(&target.types));
+        types
+    }
+
+    /// The event types that have destinations of their own.
+    pub(super) fn event_types(&self) -> TypeSet {
+        let mut types = TypeSet::default();
+        self.all().iter().filter(|target| target.is_for_event_type()).for_each(|target| types.add(&target.types));
         types
     }
 
@@ -313,8 +339,9 @@ impl PublishTargetState {
     /// How many requests may be in flight.
     fn slots(&self, now: Instant) -> usize {
         let adaptive = self.limit.as_ref().map_or(usize::MAX, |limit| limit.slots(now));
+        let within_rate = self.call_rate.as_ref().map_or(usize::MAX, |rate| self.in_flight + rate.per_second());
         // If the limit has fallen since the slowed retries started, other messages still get a slot.
-        self.breaker.concurrency_limit().min(adaptive.max(self.retries.in_flight() + 1))
+        self.breaker.concurrency_limit().min(within_rate).min(adaptive.max(self.retries.in_flight() + 1))
     }
 
     /// The slots that are divided between slowed retries and other messages. It leaves out the extra ones
@@ -329,9 +356,22 @@ impl PublishTargetState {
     }
 
     fn access(&self, now: Instant) -> SendAccess {
-        match self.breaker.access(now) {
-            SendAccess::Concurrency(_) => SendAccess::Concurrency(self.slots(now)),
-            other => other,
+        let next_call = self.call_rate.as_ref().map(CallRate::next_start).filter(|start| now < *start);
+        match (self.breaker.access(now), next_call) {
+            (SendAccess::Concurrency(_), Some(start)) => SendAccess::NotBefore(start),
+            (SendAccess::Concurrency(_), None) => SendAccess::Concurrency(self.slots(now)),
+            (other, _) => other,
+        }
+    }
+
+    /// Lets the rate of an event type's calls follow its provider's response.
+    fn adapt_call_rate(&mut self, outcome: &Outcome, started: Instant, now: Instant) {
+        self.call_rate.take_if(|rate| rate.is_outdated(now));
+        match (outcome, &mut self.call_rate) {
+            (Outcome::Unavailable { trouble: Trouble::Throttled, .. }, Some(rate)) => rate.throttled(started, now),
+            (Outcome::Unavailable { trouble: Trouble::Throttled, .. }, rate) => *rate = Some(CallRate::new(now)),
+            (Outcome::Published { .. }, Some(rate)) => rate.succeeded(started),
+            _ => {}
         }
     }
 
@@ -468,11 +508,22 @@ impl PublishTarget {
         if let Some(limit) = &mut state.limit {
             limit.request_starts(now);
         }
+        if let Some(rate) = &mut state.call_rate {
+            rate.call_starts(now);
+        }
         state.in_flight += 1;
         let is_probe = state.breaker.request_starts();
         let retry = sent.first().and_then(|head| state.retries.request_starts(head, now));
         state.update_bottleneck(now);
-        RequestStart { started: now, is_probe, retry, before: state.attribution.history(), met_overload: false }
+
+        RequestStart {
+            started: now,
+            is_probe,
+            retry,
+            before: state.attribution.history(),
+            last_function_success: *lock(&self.last_function_success),
+            met_overload: false,
+        }
     }
 
     /// Frees the request's slot, and lets the limit learn from it. That does not wait for its records,
@@ -484,6 +535,9 @@ impl PublishTarget {
         state.failures.note(outcomes, now);
         if let Some(retry) = start.retry {
             state.retries.responded(retry);
+        }
+        if let (true, [outcome]) = (self.is_for_event_type(), outcomes) {
+            state.adapt_call_rate(outcome, start.started, now);
         }
 
         if let Some(limit) = &mut state.limit {
@@ -522,9 +576,17 @@ impl PublishTarget {
         outcomes: Vec<Outcome>,
         replies: &[Reply],
     ) -> (Vec<Outcome>, Option<BreakerTransition>) {
-        let RequestStart { started, is_probe, retry, before, met_overload } = start;
+        let RequestStart { started, is_probe, retry, mut before, last_function_success, met_overload } = start;
         let mut state = lock(&self.state);
         let now = Instant::now();
+
+        if replies.contains(&Reply::FromSecondStep) {
+            before = state.attribution.with_success_elsewhere(before, last_function_success);
+        }
+        if self.policy.is_in_process() && outcomes.iter().any(Outcome::is_published) {
+            let mut last_success = lock(&self.last_function_success);
+            *last_success = last_success.max(Some(started));
+        }
 
         let published = sent.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_published());
         let call = FinishedRequest {
@@ -553,7 +615,10 @@ impl PublishTarget {
 
         let down_since = [state.breaker.down_since(), state.retries.breaker.down_since()];
         let down_since = down_since.into_iter().flatten().min().unwrap_or(started);
-        let transition = state.breaker.request_ends(signal, is_probe, started, now);
+        // The rate of its calls has followed that, so the breaker need not slow them too.
+        let is_throttled_call = signal == BreakerSignal::Failure(Trouble::Throttled) && self.is_for_event_type();
+        let breaker_signal = if is_throttled_call { BreakerSignal::Inconclusive } else { signal };
+        let transition = state.breaker.request_ends(breaker_signal, is_probe, started, now);
         let probes_retries = retry == Some(RetryStart::Probe);
         let retry_transition = state.retries.breaker.request_ends(retry_signal, probes_retries, started, now);
         if state.breaker.is_open() {

@@ -31,12 +31,14 @@ use super::records::Records;
 use super::shared::SharedState;
 use super::wakeup::{WakeReason, Wakeup};
 use crate::dispatcher::tasks::route_lease::RouteKeeper;
+use crate::inbox::handler::calls::WRITE_TIMEOUT;
 use crate::message::Message;
 use crate::model::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::reply::Reply;
 use crate::model::target::HoldKind;
 use crate::publisher::Publisher;
+use crate::store::Store;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::telemetry::scope;
@@ -44,6 +46,7 @@ use crate::telemetry::span::Span;
 
 mod isolation;
 mod linger;
+mod prolong;
 mod ready;
 mod request;
 mod runs;
@@ -54,6 +57,7 @@ pub(super) use verdicts::Observer;
 /// Owns every lane between claim and finalize.
 pub(super) struct PublishStage<P> {
     publisher: Arc<P>,
+    store: Store,
     /// Sends in the publisher's place, where that has a direct route.
     fan_out: Option<Arc<FanOut>>,
     isolation: Arc<Isolation>,
@@ -80,6 +84,7 @@ impl<P: Publisher> PublishStage<P> {
     ) -> Self {
         Self {
             publisher: Arc::new(publisher),
+            store: shared.store.clone(),
             fan_out: shared.fan_out.clone(),
             isolation: Arc::new(Isolation::new(shared)),
             routes: Arc::clone(&shared.routes),
@@ -265,6 +270,7 @@ impl<P: Publisher> PublishStage<P> {
         let publisher = Arc::clone(&self.publisher);
         let isolation = Arc::clone(&self.isolation);
         let timeout = self.config.publish_timeout;
+        let remote_steps = target.destination.event_type().map(|it| (it.max_duration, self.store.clone()));
         self.requests.spawn(scope::inherited(async move {
             let publishing = async {
                 match fan_out {
@@ -272,7 +278,17 @@ impl<P: Publisher> PublishStage<P> {
                     None => publisher.publish_with_replies(&target.destination, &sent).await,
                 }
             };
-            let results = isolation.run(&target, &sent, start_by, request::send(publishing, &sent, timeout)).await;
+            let sending = async {
+                let (Some((duration, store)), [message]) = (&remote_steps, sent.as_slice()) else {
+                    return request::send(publishing, &sent, timeout).await;
+                };
+                if !Box::pin(prolong::lease_lasts(store, message, *duration, start_by, timeout)).await {
+                    return vec![(Outcome::Untried, Reply::Withheld)];
+                }
+                // The steps end by their own timeouts. Only the fenced write of their result may follow.
+                request::send(publishing, &sent, *duration + WRITE_TIMEOUT + timeout).await
+            };
+            let results = isolation.run(&target, &sent, start_by, sending).await;
             let (outcomes, replies) = results.into_iter().unzip();
 
             EndedRequest {

@@ -238,7 +238,9 @@ const fn classify(outcome: &Outcome, reply: Reply) -> Option<Response> {
         (Outcome::Defer { .. } | Outcome::Unavailable { trouble: Trouble::Throttled, .. }, _) => {
             Some(Response::Conflict)
         }
-        (Outcome::Permanent { .. }, _) | (_, Reply::FromHandler | Reply::Pause) => Some(Response::Refusal),
+        (Outcome::Permanent { .. }, _) | (_, Reply::FromHandler | Reply::FromSecondStep | Reply::Pause) => {
+            Some(Response::Refusal)
+        }
         (_, Reply::None | Reply::FromGateway | Reply::ServiceUnavailable | Reply::NoConnection) => None,
     }
 }

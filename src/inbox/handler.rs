@@ -34,16 +34,17 @@ use futures::future::BoxFuture;
 use humantime::format_duration;
 use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, PgConnection, PgPool, PgTransaction, Postgres};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
+use self::calls::CallRecords;
+use self::pool_share::PoolPlace;
 use self::remote::RemoteType;
 use self::report::ErrorHook;
 use self::transaction::{APPLY_FAILED, Applier, ensure_ended};
 use crate::binary::{self, BINARY_HEADER};
 use crate::database_error::describe;
-use crate::message::Message;
+use crate::message::{FAILED_TRIES_HEADER, Message};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::reply::Reply;
 use crate::model::unordered;
@@ -51,7 +52,9 @@ use crate::publisher::{Destination, Limits, Publisher};
 use crate::schema;
 use crate::store::{Store, StoreError};
 
+pub(crate) mod calls;
 mod error;
+mod pool_share;
 pub(crate) mod remote;
 pub(crate) mod report;
 pub(crate) mod transaction;
@@ -127,6 +130,7 @@ pub struct Handler<F> {
     aggregate_types: Option<Vec<String>>,
     destination: Destination,
     remote_types: Vec<RemoteType>,
+    call_records: CallRecords,
     /// Each call that has a connection holds a clone.
     calls: Arc<()>,
 }
@@ -142,13 +146,12 @@ struct CallConnection {
     connection: PoolConnection<Postgres>,
     is_reusable: bool,
     _call: Arc<()>,
-    /// Its place in a share of the pool.
-    _turn: Option<OwnedSemaphorePermit>,
+    _place: Option<PoolPlace>,
 }
 
 impl CallConnection {
-    fn new(connection: PoolConnection<Postgres>, calls: &Arc<()>, turn: Option<OwnedSemaphorePermit>) -> Self {
-        Self { connection, is_reusable: false, _call: Arc::clone(calls), _turn: turn }
+    fn new(connection: PoolConnection<Postgres>, calls: &Arc<()>, place: Option<PoolPlace>) -> Self {
+        Self { connection, is_reusable: false, _call: Arc::clone(calls), _place: place }
     }
 
     /// Asks the connection whose failure this is, and keeps it only if it is fit for the next call.
@@ -218,6 +221,7 @@ impl<F> Handler<F> {
             aggregate_types: None,
             destination: IN_PROCESS.clone(),
             remote_types: Vec::new(),
+            call_records: CallRecords::new(inbox.clone()),
             calls: Arc::default(),
         })
     }
@@ -291,7 +295,7 @@ impl<F> Handler<F> {
         messages: &[Message],
         function: &TransactionFn,
         start_by: Instant,
-        connect: impl Fn() -> C,
+        mut connect: impl FnMut() -> C,
         applied: &mut Vec<(Outcome, Reply)>,
     ) -> Result<(), Failure> {
         let applied_before = applied.len();
@@ -390,6 +394,10 @@ impl<F: 'static> Publisher for Handler<F> {
         destination.event_type().is_none().then(|| self.pool.options().get_max_connections())
     }
 
+    fn retry_after(&self, destination: &Destination) -> Option<Duration> {
+        self.remote_types.iter().find(|remote| remote.destination.is_clone_of(destination))?.pause()
+    }
+
     fn destinations(&self) -> Vec<Destination> {
         let remote = self.remote_types.iter().map(|remote| &remote.destination);
         std::iter::once(&self.destination).chain(remote).cloned().collect()
@@ -448,13 +456,16 @@ pub struct Event {
     pub headers: BTreeMap<String, String>,
     cause: Option<Cause>,
     pub(crate) times: EventTimes,
+    /// For the second step of a remote function: what its call has returned, as JSON.
+    pub(crate) call_result: Option<String>,
 }
 
-/// When an event was enqueued and first tried.
+/// When an event was enqueued and first tried, and how often.
 #[derive(Clone, Copy, Debug, Default, Eq)]
 pub(crate) struct EventTimes {
     pub(crate) enqueued_at: DateTime<Utc>,
     pub(crate) since_first_try: Duration,
+    pub(crate) earlier_tries: u32,
 }
 
 /// Two deliveries of an event are equal, whenever they take place.
@@ -489,6 +500,7 @@ impl Event {
         let received = headers.remove("outbox:source").zip(headers.remove("outbox:id"));
         let (source, id) = received.unwrap_or_else(|| (own_source.to_owned(), message.id.to_string()));
         let written_at = headers.remove("outbox:time").and_then(|time| time.parse().ok());
+        let failed_tries = headers.remove(FAILED_TRIES_HEADER).and_then(|tries| tries.parse().ok()).unwrap_or(0);
         headers.retain(|name, _| !name.starts_with("outbox:"));
 
         Ok(Self {
@@ -504,7 +516,9 @@ impl Event {
             times: EventTimes {
                 enqueued_at: written_at.unwrap_or(message.created_at),
                 since_first_try: message.first_tried.unwrap_or_default(),
+                earlier_tries: u32::from(message.first_tried.is_some()).max(failed_tries),
             },
+            call_result: None,
         })
     }
 }

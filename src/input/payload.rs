@@ -16,6 +16,11 @@ pub(crate) fn read_payload(path: &Path) -> anyhow::Result<String> {
     read("payload", path)
 }
 
+/// The result of a call out of a file, not yet checked; `-` is standard input.
+pub(crate) fn read_result(path: &Path) -> anyhow::Result<String> {
+    read("result", path)
+}
+
 /// Headers from a file, checked only for JSON syntax; `-` is standard input.
 pub(crate) fn read_headers(path: &Path) -> anyhow::Result<String> {
     let headers = read("headers", path)?;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Serialize, Serializer};
 
+use super::calls::{self, CallState};
 use crate::inbox::effects::Effect;
 use crate::message::MessageId;
 use crate::model::crash;
@@ -45,6 +46,9 @@ pub(crate) async fn gate_kinds(store: &Store, ids: &[MessageId]) -> Result<GateK
         let effects = effects(store, &with_effect, rows.iter().all(|row| row.has_privilege)).await?;
         let aggregates: Vec<_> = rows.iter().filter(|row| row.has_waits).map(|row| row.aggregate_id.as_str()).collect();
         let waiting = waiting_gates(store, &aggregates).await?;
+        let claimed: Vec<_> =
+            rows.iter().filter(|row| row.has_calls && row.lease_version > 0).map(|row| row.id).collect();
+        let calls = calls::of(store, &claimed).await?;
 
         for row in rows {
             let mut kinds =
@@ -54,6 +58,10 @@ pub(crate) async fn gate_kinds(store: &Store, ids: &[MessageId]) -> Result<GateK
             // A message that was a gate before the wait began keeps its code.
             if waiting.contains(&row.id) && !kinds.contains(&GateKind::MissingPredecessor) {
                 kinds.push(GateKind::MissingPredecessor);
+            }
+
+            if matches!(calls.get(&row.id), Some(CallState::KeyExpired { .. })) {
+                kinds.push(GateKind::KeyExpired);
             }
 
             // The records decide this, as they do for a retry. They also cover what older dispatchers gated.

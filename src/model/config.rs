@@ -206,8 +206,14 @@ impl DispatcherConfig {
     /// Lengthens the lease, and the default grace period, as far as the publish timeout needs.
     pub(crate) fn fit_to_timeout(&mut self) {
         self.lease = self.lease.max(self.publish_timeout.saturating_mul(2));
-        if self.shutdown_grace == Self::default().shutdown_grace {
-            self.shutdown_grace = self.shutdown_grace.max(self.publish_timeout);
+        self.fit_grace_to(self.publish_timeout);
+    }
+
+    /// Lengthens the grace period to the longest request, unless somebody has chosen one.
+    pub(crate) fn fit_grace_to(&mut self, longest_request: Duration) {
+        let default = Self::default().shutdown_grace;
+        if [default, default.max(self.publish_timeout)].contains(&self.shutdown_grace) {
+            self.shutdown_grace = self.shutdown_grace.max(longest_request);
         }
     }
 

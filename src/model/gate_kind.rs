@@ -10,6 +10,7 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) enum GateKind {
     MissingPredecessor,
+    KeyExpired,
     ChangedReplay,
     ConflictingId,
     PossibleDuplicate,
@@ -51,6 +52,20 @@ const MISSING_PREDECESSOR: Guidance = Guidance {
     retry: "A retry is rejected, because the message would overtake the missing one.",
     replace: "A replacement is rejected, because the message would overtake the missing one.",
     skip: "A skip is rejected, because later messages would overtake the missing one.",
+};
+
+const KEY_EXPIRED: Guidance = Guidance {
+    code: "KeyExpired",
+    guards_promise: true,
+    meaning: "An earlier call may have reached the provider, which may have forgotten its idempotency key by now. \
+              Another call could be executed a second time.",
+    check: "Look the charge up at the provider, by your own id. If it was executed, retry the message with \
+            `--result-file`, so that only the second step runs. If it was not, retry it with `--not-executed`.",
+    retry: "A retry needs `--result-file` or `--not-executed`. The latter calls the provider again, so the call is \
+            executed twice if that confirmation is wrong.",
+    replace: "A replacement needs `--not-executed`, and calls the provider again, so the call is executed twice if \
+              that confirmation is wrong.",
+    skip: "A skip records nothing, so your data lacks the call if the provider has executed it.",
 };
 
 const CHANGED_REPLAY: Guidance = Guidance {
@@ -195,8 +210,9 @@ const FAILED: Guidance = Guidance {
 const NEVER_DELIVERED: &str = "A skip never delivers the message, and lets its aggregate continue.";
 
 impl GateKind {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::MissingPredecessor,
+        Self::KeyExpired,
         Self::ChangedReplay,
         Self::ConflictingId,
         Self::PossibleDuplicate,
@@ -214,6 +230,7 @@ impl GateKind {
     pub(crate) const fn guidance(self) -> &'static Guidance {
         match self {
             Self::MissingPredecessor => &MISSING_PREDECESSOR,
+            Self::KeyExpired => &KEY_EXPIRED,
             Self::ChangedReplay => &CHANGED_REPLAY,
             Self::ConflictingId => &CONFLICTING_ID,
             Self::PossibleDuplicate => &POSSIBLE_DUPLICATE,

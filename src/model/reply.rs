@@ -27,13 +27,15 @@ pub enum Reply {
     Recorded,
     /// The handler reported a failure that is none of the following.
     FromHandler,
+    /// The second step of a remote function has failed or timed out, which says nothing about its provider.
+    FromSecondStep,
     /// A gateway got no response, so the handler may have committed anything.
     FromGateway,
     /// A plain 503. It may stand for a lost response too, or come from a server that sheds load.
     ServiceUnavailable,
     /// A gateway gave up waiting, so the handler may still be running.
     GatewayTimeout,
-    /// A 503 with `Retry-After`. Gateways use that status too, but not for a lost response.
+    /// A 503 with `Retry-After`, or a throttled call. Gateways use that status too, but not for a lost response.
     Pause,
     /// The handler waited in vain for a database connection.
     NoConnection,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use sqlx::PgConnection;
 
+use super::calls::{self, CallDecision};
 use super::error::OperatorError;
 use super::obstacle::{Risk, may_have_arrived};
 use super::repair::{Repair, Repaired};
@@ -32,6 +33,7 @@ pub struct Action<'a> {
     pub(super) seen: Option<Seen<'a>>,
     pub(super) applies_again: bool,
     pub(super) allows_out_of_order: bool,
+    pub(super) call_decision: Option<CallDecision<'a>>,
 }
 
 /// What the operator based the action on.
@@ -57,6 +59,7 @@ impl<'a> Action<'a> {
             seen: None,
             applies_again: false,
             allows_out_of_order: false,
+            call_decision: None,
         }
     }
 
@@ -163,6 +166,16 @@ impl<'a> Action<'a> {
         Self { allows_out_of_order: true, ..self }
     }
 
+    /// Says what becomes of the message's call to a provider. A `KeyExpired` gate needs that, and so does the
+    /// replacement of a message whose call has succeeded. A skip ignores it.
+    ///
+    /// # Errors
+    /// A supplied result is not JSON, or exceeds 1 MiB.
+    pub fn deciding(self, decision: CallDecision<'a>) -> Result<Self, OperatorError> {
+        decision.check().map_err(|reason| OperatorError::InvalidJson { part: "result", reason })?;
+        Ok(Self { call_decision: Some(decision).filter(|_| self.resolution != Answer::Skip), ..self })
+    }
+
     /// What the action does to a message.
     #[must_use]
     pub const fn resolution(&self) -> Answer<'a> {
@@ -175,8 +188,11 @@ impl<'a> Action<'a> {
         self.reason
     }
 
-    /// The risk of replacing this blocked message. `None` for a retry or a skip.
-    pub(crate) async fn replacement_risk(&self, store: &Store, id: MessageId) -> Result<Option<Risk>, StoreError> {
+    /// The risk of replacing or skipping this blocked message. `None` for a retry.
+    pub(crate) async fn foreseen_risk(&self, store: &Store, id: MessageId) -> Result<Option<Risk>, StoreError> {
+        if self.resolution == Answer::Skip {
+            return Ok(calls::succeeded(store, &[id]).await?.first().map(|_| Risk::CallSucceeded));
+        }
         Ok(self.may_be_deduplicated(store, &[id]).await?.first().map(|_| Risk::Deduplicated))
     }
 
@@ -196,7 +212,33 @@ impl<'a> Action<'a> {
         deaths: &[Death],
         status: Status,
     ) -> Result<Vec<MessageId>, StoreError> {
-        resolution::resolve(store, deaths, status, self.resolution, self.by, self.reason, self.applies_again).await
+        let failed = failed(resolution::step(self.resolution));
+
+        // Read committed, whatever the default is: unpark_next.sql must see what was parked before skip.sql had its locks.
+        let mut tx = store.begin().await.map_err(&failed)?;
+        self.write_consent(store, &mut tx, deaths, status).await?;
+        let resolved = resolution::write(store, &mut tx, deaths, status, self.resolution, self.by, self.reason).await?;
+
+        resolution::commit(store, tx).await.map_err(&failed)?;
+        Ok(resolved)
+    }
+
+    /// Writes what the operator has allowed beyond the resolution, which must follow in the same transaction.
+    async fn write_consent(
+        &self,
+        store: &Store,
+        tx: &mut PgConnection,
+        deaths: &[Death],
+        status: Status,
+    ) -> Result<(), StoreError> {
+        if self.applies_again {
+            let applying = resolution::apply_again(store, tx, deaths, self.by, self.reason);
+            applying.await.map_err(failed(resolution::step(self.resolution)))?;
+        }
+        match self.call_decision {
+            Some(decision) => decision.write(store, tx, (deaths, status), (self.by, self.reason)).await,
+            None => Ok(()),
+        }
     }
 
     /// Those of these messages that a plain retry or replacement could not apply.
@@ -233,9 +275,8 @@ impl<'a> Action<'a> {
 
         // Read committed: the order checks must see what was committed before the locks were taken.
         let mut tx = store.begin().await.map_err(&failed)?;
-        if self.applies_again && !is_dry_run {
-            let deaths = std::slice::from_ref(death);
-            resolution::apply_again(store, &mut tx, deaths, self.by, self.reason).await.map_err(&failed)?;
+        if !is_dry_run {
+            self.write_consent(store, &mut tx, std::slice::from_ref(death), status).await?;
         }
         let repaired = self.repair_within(store, &mut tx, (death, status), is_dry_run).await?;
 

@@ -9,8 +9,10 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::action::{Action, RECORDED};
+use super::calls::{self, CallDecision};
 use super::error::{OperatorError, WAITING};
 use super::late::{InOrder, Order};
+use super::obstacle::Risk;
 use super::overrides::{Override, overrides};
 use super::reorder::{OrderRefused, Reordered, TRANSIENT_TIMEOUT};
 use super::repair::Repaired;
@@ -189,7 +191,10 @@ impl<'a> Plan<'a> {
             Status::Dead => SelectedMessage::fixed(head.seen, Status::Dead),
             _ => SelectedMessage { seen: head.seen, status: Status::Pending, cause: Some(head.cause) },
         });
-        Ok(Self { warning, ..Self::validate(store, action, targets.collect(), unsuited).await? })
+
+        let mut plan = Self::validate(store, action, targets.collect(), unsuited).await?;
+        plan.warning = warning.into_iter().chain(plan.warning).reduce(|first, second| format!("{first}; {second}"));
+        Ok(plan)
     }
 
     async fn select(
@@ -229,6 +234,10 @@ impl<'a> Plan<'a> {
         let waiting = kinds.ids_of(GateKind::MissingPredecessor).into_iter().filter(|id| rejected_ids.insert(*id));
         unsendable.extend(waiting.map(|id| (id, WAITING.to_owned())));
 
+        let undecided = calls::refusals(store, &ids, action.resolution(), action.call_decision).await?;
+        let undecided = undecided.into_iter().filter(|(id, _)| rejected_ids.insert(*id));
+        unsendable.extend(undecided.map(|(id, reason)| (id, reason.to_owned())));
+
         let needs_repair = action.needs_repair(store, &deaths).await?;
         if !action.applies_again {
             let recorded = action.inapplicable(store, &ids).await?.into_iter().filter(|it| rejected_ids.insert(it.id));
@@ -254,6 +263,9 @@ impl<'a> Plan<'a> {
         let in_order: HashSet<_> = plan.split().0.iter().flatten().map(|death| death.id).collect();
         plan.may_have_arrived = action.may_be_deduplicated(store, &ids).await?;
         plan.overrides = overrides(store, action.resolution(), &ids, |id| in_order.contains(&id)).await?;
+        if action.resolution() == Answer::Skip {
+            plan.warning = skipped_calls_warning(&calls::succeeded(store, &ids).await?);
+        }
         Ok(plan)
     }
 
@@ -312,7 +324,7 @@ impl<'a> Plan<'a> {
         &self.overrides
     }
 
-    /// The messages to replace that have [`Risk::Deduplicated`](super::Risk::Deduplicated), by ascending id.
+    /// The messages to replace that have [`Risk::Deduplicated`], by ascending id.
     #[must_use]
     pub fn may_have_arrived(&self) -> &[MessageId] {
         &self.may_have_arrived
@@ -467,12 +479,20 @@ impl<'a> Plan<'a> {
     }
 }
 
+fn skipped_calls_warning(ids: &[MessageId]) -> Option<String> {
+    let (first, count) = (ids.first()?, ids.len());
+    Some(format!("for {count} of these messages, such as {first}, {}", Risk::CALL_SUCCEEDED))
+}
+
 fn check(action: &Action<'_>, filter: &GateFilter) -> Result<(), OperatorError> {
     if *filter == GateFilter::default() {
         return Err(OperatorError::NoFilter);
     }
     if action.repair.is_some_and(|repair| repair.aggregate_id.is_some()) {
         return Err(OperatorError::BulkMove);
+    }
+    if matches!(action.call_decision, Some(CallDecision::SupplyResult(_))) {
+        return Err(OperatorError::BulkResult);
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ pub enum OperatorError {
     #[error("the new {part} {reason}")]
     #[non_exhaustive]
     InvalidJson {
-        /// `payload` or `headers object`.
+        /// `payload`, `headers object` or `result`.
         part: &'static str,
         /// The cause and its remedy.
         reason: String,
@@ -63,6 +63,9 @@ pub enum OperatorError {
     /// A bulk action with a new aggregate id would merge aggregates.
     #[error("a new aggregate id applies to one message: pass its id instead of filters")]
     BulkMove,
+    /// A bulk action with a call's result would record one charge for many messages.
+    #[error("a call's result belongs to one message: pass its id instead of filters")]
+    BulkResult,
     /// The aggregate to erase has no message.
     #[error("no message of this aggregate is stored: check its id; purged messages need no erasure")]
     NothingToErase,

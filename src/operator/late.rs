@@ -118,11 +118,15 @@ impl Action<'_> {
         (death, status): (&Death, Status),
         is_repair: bool,
     ) -> Result<bool, StoreError> {
+        let deaths = std::slice::from_ref(death);
+        if let Some(decision) = self.call_decision {
+            decision.write(store, tx, (deaths, status), (self.by, self.reason())).await?;
+        }
+
         if is_repair {
             let repaired = self.repair_within(store, tx, (death, status), false).await?;
             return Ok(matches!(repaired, Repaired::Done { .. }));
         }
-        let deaths = std::slice::from_ref(death);
         Ok(!resolution::write(store, tx, deaths, status, self.resolution(), self.by, self.reason()).await?.is_empty())
     }
 }

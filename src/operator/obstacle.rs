@@ -84,12 +84,18 @@ pub enum Risk {
     RejectedAgain,
     /// A replacement keeps the message id, so it is deduplicated if the original was delivered.
     Deduplicated,
+    /// A skip never runs the second step, although the provider has executed the call.
+    CallSucceeded,
 }
 
 impl Risk {
     /// [`Deduplicated`](Self::Deduplicated), as a sentence without its subject.
     pub(crate) const MAY_HAVE_ARRIVED: &str = "may have arrived before, in which case the new contents are dropped as \
         a duplicate: check the consumer, and enqueue them as a new message if they are missing";
+
+    /// [`CallSucceeded`](Self::CallSucceeded), for any number of messages.
+    pub(crate) const CALL_SUCCEEDED: &str = "the call to the provider has succeeded, and a skip leaves it out of your \
+        data: record or reverse it yourself. `outbox show ID --payload` prints its result";
 
     pub(super) async fn after_retry(store: &Store, id: MessageId) -> Result<Option<Self>, StoreError> {
         let last = inspect::resolutions(store, &[id]).await?.iter().rev().find_map(Failure::before);
@@ -158,6 +164,7 @@ impl fmt::Display for Risk {
                 "its contents were rejected, and will be again unless the destination has changed: \
                  correct them with `outbox replace`",
             ),
+            Self::CallSucceeded => f.write_str(Self::CALL_SUCCEEDED),
             Self::Deduplicated => write!(f, "it {}", Self::MAY_HAVE_ARRIVED),
         }
     }

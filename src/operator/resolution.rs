@@ -163,7 +163,6 @@ impl Overtaken {
 /// have changed.
 ///
 /// It does not search for overtaken messages: nothing behind a dead head can be claimed.
-/// With `applies_again`, the records of refused messages are deleted first.
 pub(crate) async fn resolve(
     store: &Store,
     deaths: &[Death],
@@ -171,22 +170,18 @@ pub(crate) async fn resolve(
     answer: Answer<'_>,
     by: &str,
     reason: Option<&str>,
-    applies_again: bool,
 ) -> Result<Vec<MessageId>, StoreError> {
     let failed = failed(step(answer));
 
     // Read committed, whatever the default is: unpark_next.sql must see what was parked before skip.sql had its locks.
     let mut tx = store.begin().await.map_err(&failed)?;
-    if applies_again {
-        apply_again(store, &mut tx, deaths, by, reason).await.map_err(&failed)?;
-    }
     let answered = write(store, &mut tx, deaths, status, answer, by, reason).await?;
 
     commit(store, tx).await.map_err(&failed)?;
     Ok(answered)
 }
 
-const fn step(answer: Answer<'_>) -> &'static str {
+pub(super) const fn step(answer: Answer<'_>) -> &'static str {
     match answer {
         Answer::Retry => "retry",
         Answer::Replace(_) | Answer::ReplaceContents(_) => "replace",
@@ -361,6 +356,6 @@ pub(crate) async fn resolve_one(
     reason: Option<&str>,
 ) -> Result<(), AnswerError> {
     let (death, status) = resolvable(store, id, answer).await?;
-    let resolved = resolve(store, &[death], status, answer, by, reason, false).await?;
+    let resolved = resolve(store, &[death], status, answer, by, reason).await?;
     if resolved.is_empty() { Err(AnswerError::Changed(id)) } else { Ok(()) }
 }

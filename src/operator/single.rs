@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::action::{Action, RECORDED, Seen};
+use super::calls;
 use super::error::OperatorError;
 use super::late::InOrder;
 use super::obstacle::{Obstacle, Risk};
@@ -130,14 +131,14 @@ impl Action<'_> {
             return Ok(applied);
         }
 
-        let risk = self.replacement_risk(store, id).await?;
+        let risk = self.foreseen_risk(store, id).await?;
         let moved = self.repair_if_needed(store, (&death, status), false).await?;
         if moved.is_none() && self.resolve(store, &[death], status).await?.is_empty() {
             return Err(AnswerError::Changed(id).into());
         }
         if self.resolution() == Answer::Skip {
             let obstacle = Obstacle::after_skip(store, id).await.ok().flatten();
-            return Ok(Applied::new(Status::Done, obstacle));
+            return Ok(Applied { risk, ..Applied::new(Status::Done, obstacle) });
         }
         let risk =
             if self.resolution() == Answer::Retry { Risk::after_retry(store, id).await.ok().flatten() } else { risk };
@@ -220,6 +221,10 @@ impl Action<'_> {
                 resolvable => resolvable?,
             },
         };
+
+        if let Some((_, reason)) = calls::refusals(store, &[id], self.resolution(), self.call_decision).await?.pop() {
+            return Err(OperatorError::Unsendable { id, reason: reason.to_owned() });
+        }
 
         let is_as_seen = match self.seen {
             None => true,

@@ -1,5 +1,9 @@
 //! The outboxes and inboxes of the restored database, and the steps that concern only them.
 
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+
 use super::discards::RestoredList;
 use super::error::{RestoreError, at};
 use super::report::{Decision, Kind, SchemaReport, Topic};
@@ -12,6 +16,9 @@ use crate::{inbox, inspect, operator, schema};
 
 /// More than the shards that one command can name.
 const MAX_SENDERS: i64 = 10_000;
+
+/// Lost messages count as coming back for this long, unless a backfill is complete sooner.
+const LONGEST_RESTORE: Duration = Duration::from_hours(7 * 24);
 
 /// An outbox or inbox of the restored database.
 #[derive(Debug)]
@@ -194,6 +201,22 @@ impl Local {
     pub(super) fn unchecked_list(&self) -> Option<String> {
         let caveat = self.list.caveat().filter(|_| self.senders.iter().any(|sender| !sender.is_outbox))?;
         Some(format!("{}: {caveat}", self.subject))
+    }
+
+    /// Lets each message that is unfinished or comes back count as called. Returns the time of that note.
+    pub(super) async fn note_lost_commits(
+        &self,
+        backup_time: Option<DateTime<Utc>>,
+    ) -> Result<DateTime<Utc>, RestoreError> {
+        inbox::restores::begin(&self.store, backup_time, LONGEST_RESTORE).await.map_err(at(&self.subject))
+    }
+
+    /// Ends the notes since this time, after a complete backfill. Kafka's messages return only with its receivers.
+    pub(super) async fn note_return_of_messages(&self, since: DateTime<Utc>) -> Result<(), RestoreError> {
+        if self.senders.iter().any(|sender| sender.has_position) {
+            return Ok(());
+        }
+        inbox::restores::end(&self.store, since).await.map_err(at(&self.subject))
     }
 
     /// Advances the ids, and confirms the source. Returns a note on messages that it was too late for.

@@ -28,6 +28,7 @@ use super::report::{BackfillReport, Decision, Topic};
 use super::request::{Mandate, Request};
 use super::syntax::Syntax;
 use super::{Restore, decisions, peers, reported, waits};
+use crate::inbox::restores;
 use crate::reconcile::absent::awaited_counts;
 use crate::reconcile::{Difference, Kind, Observation, Reason, Standing};
 use crate::resend::Wait;
@@ -210,11 +211,28 @@ impl Repair {
             backfill.read_route().await?;
             ensure_no_wait(backfill)?;
         }
+
+        let mut noted_at = None;
+        if self.may_have_lost_commits().await? {
+            noted_at = Some(self.restore.locals[0].note_lost_commits(None).await?);
+        }
         Box::pin(self.restore.backfill(mandate, stop, observe, count_paid)).await?;
+        if let Some(noted_at) = noted_at {
+            self.restore.locals[0].note_return_of_messages(noted_at).await?;
+        }
 
         let awaited = awaited_sources(&self.restore.locals[0]).await?;
         self.other_sources.retain(|source| awaited.contains(source));
         Ok(self.report(judge_result))
+    }
+
+    /// Whether the inbox has got another server since it should have had a message that it lacks.
+    async fn may_have_lost_commits(&self) -> Result<bool, RestoreError> {
+        let losses = self.restore.backfills.iter().filter_map(|backfill| backfill.comparison.survey.first_loss());
+        let Some(first_loss) = losses.min() else { return Ok(false) };
+
+        let inbox = &self.restore.locals[0];
+        Ok(first_loss < restores::intact_since(&inbox.store).await.map_err(at(&inbox.subject))?)
     }
 
     pub(crate) async fn close(self) {

@@ -20,7 +20,7 @@ pub(crate) struct Request {
     pub(crate) locator: Locator,
     pub(crate) producers: Vec<Peer>,
     pub(crate) consumers: Vec<Peer>,
-    /// Only tells whether a purge can have deleted a lost message. It selects nothing.
+    /// Tells whether a purge can have deleted a lost message, and since when calls may be lost. It selects nothing.
     pub(crate) backup_time: Option<DateTime<Utc>>,
     /// Sources of an inbox that need no backfill.
     pub(crate) ignored_sources: BTreeSet<String>,

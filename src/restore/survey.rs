@@ -56,6 +56,8 @@ pub(super) struct Counts {
     first_received: Option<(DateTime<Utc>, DateTime<Utc>)>,
     /// When the first missing message was sent.
     first_missing: Option<DateTime<Utc>>,
+    /// The same, of those that were sent after the consumer had begun to read their queue.
+    first_lost: Option<DateTime<Utc>>,
     /// Of the missing messages that may be from before the consumer joined: the first time of sending, and of creation.
     first_undated: Option<(DateTime<Utc>, DateTime<Utc>)>,
     last_missing_tried_at: Option<DateTime<Utc>>,
@@ -188,7 +190,9 @@ impl Survey {
                 } else {
                     counts.missing += 1;
                     counts.first_missing = earlier(counts.first_missing, message.done_at);
-                    if !had_joined(&self.waits, Observation { message, standing }) {
+                    if had_joined(&self.waits, Observation { message, standing }) {
+                        counts.first_lost = earlier(counts.first_lost, message.done_at);
+                    } else {
                         counts.add_undated(message);
                     }
                     counts.last_missing_tried_at = counts.last_missing_tried_at.max(tried_at);
@@ -301,6 +305,14 @@ impl Survey {
     fn had_received_by(&self, time: Option<DateTime<Utc>>) -> bool {
         let mut first_received = self.with(Verdict::Meant).filter_map(|(_, counts)| counts.first_received);
         first_received.any(|(sent_at, _)| Some(sent_at) <= time)
+    }
+
+    /// When the first message was sent that the consumer lacks, although it had joined by then.
+    pub(super) fn first_loss(&self) -> Option<DateTime<Utc>> {
+        let of_stream = |(_, counts): (_, &Counts)| {
+            earlier(counts.first_lost, counts.first_missing.filter(|sent_at| self.had_received_by(Some(*sent_at))))
+        };
+        self.with(Verdict::Meant).filter_map(of_stream).min()
     }
 
     /// The messages that the consumer still waits for.

@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 53 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 54 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -21,7 +21,8 @@ BEGIN
                       outbox_received_cause, outbox_position, outbox_gap, outbox_received_alias,
                       outbox_discard, outbox_subscription, outbox_direct_consumer, outbox_direct_route, outbox_debt,
                       outbox_repeat, outbox_unhandled, outbox_purge_bound, outbox_watermark, outbox_schedule,
-                      outbox_reordered, outbox_absent, outbox_wait, outbox_reading
+                      outbox_reordered, outbox_absent, outbox_wait, outbox_reading, outbox_call, outbox_remote_type,
+                      outbox_restore
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -131,6 +132,12 @@ GRANT INSERT (event_type, is_acknowledged) ON outbox_discard TO outbox_operator;
 -- What an inbox waits for
 GRANT SELECT ON outbox_absent, outbox_wait, outbox_reading TO outbox_dispatcher, outbox_operator, outbox_reader;
 
+-- Calls to a provider. A result is for those who may read payloads.
+GRANT SELECT ON outbox_remote_type, outbox_restore TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT SELECT (message_id, called_at, is_key_expired, answered_at) ON outbox_call
+    TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT SELECT (result) ON outbox_call TO outbox_operator;
+
 -- A provider's unhandled events and changed repeats. The bodies are for those who may read payloads.
 GRANT SELECT ON outbox_unhandled TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT SELECT (message_id, number, deliveries, last_at) ON outbox_repeat
@@ -167,7 +174,7 @@ BEGIN
                 'to create it as a member of outbox_reader, and run this again';
             RETURN;
     END;
-    IF (SELECT max(version) FROM outbox_migrations) <= 53 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 54 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_hold, outbox_replaced FROM outbox_responder;
     END IF;
     GRANT UPDATE (status, available_at, attempts, parked, died_at) ON outbox TO outbox_responder;
@@ -193,23 +200,26 @@ $$;
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_debts,
     outbox_advance_ids, outbox_advance_positions, outbox_aggregate_is_owed, outbox_append_copy,
-    outbox_apply, outbox_apply_admits_late, outbox_apply_again, outbox_apply_check_predecessor,
-    outbox_apply_check_wrapper, outbox_apply_duplicate, outbox_apply_lock, outbox_apply_lost_source,
-    outbox_apply_moved, outbox_apply_reject, outbox_apply_reject_key, outbox_apply_wait,
-    outbox_approve_watermark, outbox_audit_advance_ids, outbox_audit_is_kept, outbox_await_restore,
-    outbox_backfilled_from, outbox_begin_wait, outbox_check_reader, outbox_classify,
+    outbox_apply, outbox_apply_admits_late, outbox_apply_again, outbox_apply_call,
+    outbox_apply_check_predecessor, outbox_apply_check_wrapper, outbox_apply_duplicate,
+    outbox_apply_lock, outbox_apply_lost_source, outbox_apply_moved, outbox_apply_reject,
+    outbox_apply_reject_key, outbox_apply_wait, outbox_approve_watermark, outbox_audit_advance_ids,
+    outbox_audit_is_kept, outbox_await_restore, outbox_backfilled_from, outbox_begin_call,
+    outbox_begin_restore, outbox_begin_wait, outbox_called_at, outbox_check_reader, outbox_classify,
     outbox_classify_by_age, outbox_classify_by_body, outbox_classify_by_id,
     outbox_classify_by_order, outbox_classify_kafka, outbox_classify_ordinary,
     outbox_classify_replay, outbox_compare, outbox_compare_done, outbox_compat_incoming,
-    outbox_compat_verdict, outbox_complete_rename, outbox_delete_replaced, outbox_effects,
-    outbox_end_catch_up, outbox_enqueue_or_gate, outbox_erase, outbox_exclude, outbox_fall_behind,
-    outbox_follow_links, outbox_forget_routes, outbox_forget_traits, outbox_guard_in_time,
-    outbox_guard_insert, outbox_had_link_digested, outbox_has_arrival, outbox_inbox_key,
-    outbox_is_behind_move, outbox_is_untried, outbox_keep_identity, outbox_keep_schedule,
-    outbox_knows_order, outbox_lacking, outbox_lacks_predecessor, outbox_last_tried,
-    outbox_lease_schedule, outbox_leave_route, outbox_list_debts, outbox_lock_aggregates,
-    outbox_lock_consumer, outbox_may_precede, outbox_move_refusal, outbox_new_message_insert,
-    outbox_note_answer, outbox_note_watermark, outbox_other_server, outbox_owe, outbox_owe_lost,
+    outbox_compat_verdict, outbox_complete_rename, outbox_decide_call, outbox_declare_remote_types,
+    outbox_delete_replaced, outbox_effects, outbox_end_call, outbox_end_catch_up,
+    outbox_end_restore, outbox_enqueue_or_gate, outbox_erase, outbox_exclude, outbox_failed_tries,
+    outbox_fall_behind, outbox_follow_links, outbox_forget_routes, outbox_forget_traits,
+    outbox_guard_in_time, outbox_guard_insert, outbox_had_link_digested, outbox_has_arrival,
+    outbox_inbox_key, outbox_intact_since, outbox_is_behind_move, outbox_is_untried,
+    outbox_keep_identity, outbox_keep_schedule, outbox_knows_order, outbox_lacking,
+    outbox_lacks_predecessor, outbox_last_tried, outbox_lease_schedule, outbox_leave_route,
+    outbox_list_debts, outbox_lock_aggregates, outbox_lock_call, outbox_lock_consumer,
+    outbox_may_precede, outbox_move_refusal, outbox_new_message_insert, outbox_note_answer,
+    outbox_note_tries, outbox_note_watermark, outbox_other_server, outbox_owe, outbox_owe_lost,
     outbox_owed, outbox_own_identity, outbox_parse, outbox_percent_decode, outbox_percent_encode,
     outbox_place, outbox_place_next, outbox_purge_records, outbox_purge_resends,
     outbox_raise_horizon, outbox_raise_ids, outbox_read_watermark, outbox_recall_sources,
@@ -233,15 +243,17 @@ REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_deb
     outbox_with_cause, outbox_write_watermark FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox_accept_server, outbox_apply_lock, outbox_await_restore,
-    outbox_backfilled_from, outbox_compare, outbox_compare_done, outbox_effects,
-    outbox_end_catch_up, outbox_has_arrival, outbox_lease_schedule, outbox_list_debts,
-    outbox_note_answer, outbox_note_watermark, outbox_owe, outbox_owe_lost, outbox_owed,
-    outbox_place_next, outbox_raise_horizon, outbox_record_reconciliation, outbox_refused_gates,
-    outbox_requires_apply, outbox_save_schedule, outbox_suspend_consumer, outbox_unapplied,
-    outbox_unhandled_among, outbox_unskip_obstacle TO outbox_dispatcher;
+    outbox_backfilled_from, outbox_begin_call, outbox_compare, outbox_compare_done,
+    outbox_declare_remote_types, outbox_effects, outbox_end_call, outbox_end_catch_up,
+    outbox_has_arrival, outbox_lease_schedule, outbox_list_debts, outbox_note_answer,
+    outbox_note_watermark, outbox_owe, outbox_owe_lost, outbox_owed, outbox_place_next,
+    outbox_raise_horizon, outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply,
+    outbox_save_schedule, outbox_suspend_consumer, outbox_unapplied, outbox_unhandled_among,
+    outbox_unskip_obstacle TO outbox_dispatcher;
 GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_apply_again,
-    outbox_apply_lock, outbox_effects, outbox_erase, outbox_lease_schedule, outbox_list_debts,
-    outbox_owe, outbox_owed, outbox_raise_ids, outbox_record_reconciliation, outbox_recover,
+    outbox_apply_lock, outbox_begin_restore, outbox_decide_call, outbox_effects, outbox_end_restore,
+    outbox_erase, outbox_intact_since, outbox_lease_schedule, outbox_list_debts, outbox_owe,
+    outbox_owed, outbox_raise_ids, outbox_record_reconciliation, outbox_recover,
     outbox_refused_gates, outbox_remove_consumer, outbox_rename_consumer, outbox_reorder,
     outbox_repair, outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle,
     outbox_save_schedule, outbox_stop_waiting, outbox_unapplied, outbox_unhandled_among,

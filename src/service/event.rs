@@ -73,6 +73,13 @@ impl<T> Event<T> {
         self
     }
 
+    /// Gives a [test's event](Self::for_test) this number of [tries](Self::tries).
+    #[must_use]
+    pub const fn with_tries(mut self, tries: u32) -> Self {
+        self.times.earlier_tries = tries.saturating_sub(1);
+        self
+    }
+
     /// When the producer's transaction began, by the clock of its database. If the message did not
     /// carry that time, this is when it reached the queue or the inbox.
     pub const fn enqueued_at(&self) -> DateTime<Utc> {
@@ -82,9 +89,16 @@ impl<T> Event<T> {
     /// How long ago this service first tried the event, by the clock of its database. It is zero in
     /// the first call, and an operator's retry does not reset it.
     ///
-    /// Use it to give up on a provider, since it leaves out the time in a queue or a backlog.
+    /// It leaves out the time in a queue or a backlog. If you give up on a provider after some time, the call's
+    /// outcome is unknown, and not a failure.
     pub const fn since_first_try(&self) -> Duration {
         self.times.since_first_try
+    }
+
+    /// How often this service has tried the event, including this try. Unlike its attempts, that includes deferrals,
+    /// outages and crashes, and an operator's retry does not reset it.
+    pub const fn tries(&self) -> u32 {
+        self.times.earlier_tries.saturating_add(1)
     }
 
     /// Converts the payload, so that the function of an old version can call that of the new one.

@@ -3,19 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::ready;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use sqlx::PgTransaction;
 
 use super::event::Event;
 use super::event_type::EventType;
 use super::outbox::Outbox;
+use super::payload;
 use super::trace::{self, Trace};
-use crate::inbox::handler::remote::FirstStep;
+use crate::inbox::handler::remote::{CallSettings, FirstStep, RemoteFunction};
 use crate::inbox::handler::{self, HandlerError, TransactionFn};
 use crate::model::event_type::unversioned;
-use crate::publisher::SelectedEventType;
+use crate::validation::MAX_BYTES;
 
 /// A running call of a function.
 pub(super) type Call<'a> = BoxFuture<'a, Result<(), HandlerError>>;
@@ -24,14 +27,19 @@ pub(super) type Call<'a> = BoxFuture<'a, Result<(), HandlerError>>;
 type Function =
     Arc<dyn for<'a, 'c> Fn(handler::Event, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync>;
 
-/// The second step of a remote function, which has its event and the result of the first.
-pub(super) type SecondStep = Box<dyn for<'a, 'c> FnOnce(&'a mut PgTransaction<'c>) -> Call<'a> + Send>;
-
 /// What is registered for one kind of message.
 #[derive(Clone)]
-enum Registered {
-    Function(Function),
-    Remote { first_step: FirstStep, concurrency: Option<u32> },
+struct Registered {
+    /// What runs in the event's transaction.
+    function: Function,
+    /// What runs before that, for a function in two steps.
+    call: Option<RemoteCall>,
+}
+
+#[derive(Clone)]
+struct RemoteCall {
+    first_step: FirstStep,
+    settings: CallSettings,
 }
 
 /// What a message carries.
@@ -98,47 +106,54 @@ impl FunctionTable {
         self.insert(Key::of(event_type, Content::Tombstone), decoding(read, function));
     }
 
-    /// Adds a function in two steps for the events of this type.
+    /// Adds a function in two steps for the events of this type. `record` gets the result of `call` as it is
+    /// stored, also in the first try, so that a retry behaves no differently.
     #[track_caller]
-    pub(super) fn add_remote<T: 'static, F>(&mut self, event_type: EventType<T>, call: F)
+    pub(super) fn add_remote<T: 'static, R, C, F>(&mut self, event_type: EventType<T>, call: C, record: F)
     where
-        F: Fn(Event<T>) -> BoxFuture<'static, Result<SecondStep, HandlerError>> + Send + Sync + 'static,
+        R: Serialize + DeserializeOwned + 'static,
+        C: Fn(Event<T>) -> BoxFuture<'static, Result<R, HandlerError>> + Send + Sync + 'static,
+        F: for<'a, 'c> Fn(Event<T>, R, &'a mut PgTransaction<'c>) -> Call<'a> + Send + Sync + 'static,
     {
         let first_step: FirstStep = Arc::new(move |raw| {
             let event = match Event::read(event_type, raw) {
                 Ok(event) => event,
-                Err(error) => return Box::pin(ready(Err(error))),
+                Err(error) => return Box::pin(ready(Err(error.not_executed()))),
             };
 
-            let trace = trace_of(&event);
-            let calling = trace::handling(trace.clone(), call(event));
-            Box::pin(async move { Ok(recording(calling.await?, trace)) })
+            let calling = trace::handling(trace_of(&event), call(event));
+            Box::pin(async move { encode_result(&calling.await?).map(Some) })
         });
-        self.insert(Key::of(event_type, Content::Payload), Registered::Remote { first_step, concurrency: None });
+
+        let function: Function = Arc::new(move |mut raw, tx, _| {
+            let result = payload::decode(&raw.call_result.take().unwrap_or_default()).map_err(|problem| {
+                HandlerError::invalid_payload(format!("the result of the call for {}: {problem}", event_type.name()))
+            });
+
+            match Event::read(event_type, raw).and_then(|event| Ok((event, result?))) {
+                Ok((event, result)) => Box::pin(trace::handling(trace_of(&event), record(event, result, tx))),
+                Err(error) => Box::pin(ready(Err(error))),
+            }
+        });
+
+        let call = Some(RemoteCall { first_step, settings: CallSettings::default() });
+        self.insert(Key::of(event_type, Content::Payload), Registered { function, call });
     }
 
-    /// Limits the calls in flight of a function in two steps.
+    /// The settings of a function in two steps, for the method that changes one of them.
     #[track_caller]
-    pub(super) fn set_concurrency<T>(&mut self, event_type: EventType<T>, calls: u32) {
-        let name = event_type.name();
-        assert!(calls > 0, "the concurrency of {name} is 0: choose 1 or more");
-
-        let Some(Registered::Remote { concurrency, .. }) = self.by_key.get_mut(&Key::of(event_type, Content::Payload))
-        else {
-            panic!("{name} has no limit of its own: register it with `on_remote` before you call `concurrency`");
+    pub(super) fn call_settings<T>(&mut self, event_type: EventType<T>, method: &str) -> &mut CallSettings {
+        let registered = self.by_key.get_mut(&Key::of(event_type, Content::Payload));
+        let Some(call) = registered.and_then(|registered| registered.call.as_mut()) else {
+            panic!("{} makes no call: register it with `on_remote` before you call `{method}`", event_type.name());
         };
-        *concurrency = Some(calls);
+        &mut call.settings
     }
 
-    /// The event types whose functions have two steps.
-    pub(super) fn remote_types(&self) -> impl Iterator<Item = SelectedEventType> {
-        self.by_key.iter().filter_map(|(key, registered)| match registered {
-            Registered::Function(_) => None,
-            Registered::Remote { concurrency, .. } => Some(SelectedEventType {
-                aggregate_type: key.aggregate_type.to_owned(),
-                event_type: key.event_type.to_owned(),
-                concurrency: *concurrency,
-            }),
+    /// The functions that have two steps.
+    pub(super) fn remote_functions(&self) -> impl Iterator<Item = RemoteFunction> {
+        self.by_key.iter().filter_map(|(&Key { aggregate_type, event_type, .. }, registered)| {
+            Some(RemoteFunction { aggregate_type, event_type, settings: registered.call.as_ref()?.settings })
         })
     }
 
@@ -203,21 +218,17 @@ impl FunctionTable {
             Box::pin(async move {
                 match chosen? {
                     None => Ok(()),
-                    Some(Registered::Function(function)) => function(event, tx, &outbox).await,
-                    Some(Registered::Remote { .. }) => {
-                        Err("a remote call was routed into a transaction, which is a bug".into())
-                    }
+                    Some(Registered { function, .. }) => function(event, tx, &outbox).await,
                 }
             })
         })
     }
 
-    /// Makes an event's remote call, if it has one, and returns what then runs in its transaction.
-    pub(super) fn first_step(self: Arc<Self>, outbox: Outbox) -> FirstStep {
-        let combined = Arc::clone(&self).combined(outbox);
+    /// Makes an event's remote call, if it has one.
+    pub(super) fn first_step(self: Arc<Self>) -> FirstStep {
         Arc::new(move |event| match self.choose(&event) {
-            Ok(Some(Registered::Remote { first_step, .. })) => first_step(event),
-            _ => Box::pin(ready(Ok(Arc::clone(&combined)))),
+            Ok(Some(Registered { call: Some(RemoteCall { first_step, .. }), .. })) => first_step(event),
+            _ => Box::pin(ready(Ok(None))),
         })
     }
 }
@@ -228,23 +239,26 @@ where
     R: Fn(handler::Event) -> Result<Event<T>, HandlerError> + Send + Sync + 'static,
     F: for<'a, 'c> Fn(Event<T>, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync + 'static,
 {
-    Registered::Function(Arc::new(move |raw, tx, outbox| {
+    let function: Function = Arc::new(move |raw, tx, outbox| {
         let event = match read(raw) {
             Ok(event) => event,
             Err(error) => return Box::pin(ready(Err(error))),
         };
 
         Box::pin(trace::handling(trace_of(&event), function(event, tx, outbox)))
-    }))
+    });
+    Registered { function, call: None }
 }
 
-/// A second step as an ordinary function. A handler calls that at most once.
-fn recording(record: SecondStep, trace: Option<Trace>) -> TransactionFn {
-    let record = Mutex::new(Some(record));
-    Arc::new(move |_, tx| match record.lock().unwrap_or_else(PoisonError::into_inner).take() {
-        Some(record) => Box::pin(trace::handling(trace.clone(), record(tx))),
-        None => Box::pin(ready(Err("a call's result was used twice, which is a bug".into()))),
-    })
+/// A call's result as it is stored.
+fn encode_result<R: Serialize + DeserializeOwned>(result: &R) -> Result<String, HandlerError> {
+    let json = payload::encode(result).map_err(HandlerError::unstorable_result)?;
+    if json.len() > MAX_BYTES {
+        return Err(HandlerError::unstorable_result(
+            "it exceeds 1 MiB as JSON: return only what the second step needs",
+        ));
+    }
+    Ok(json)
 }
 
 fn trace_of<T>(event: &Event<T>) -> Option<Trace> {

@@ -2,14 +2,22 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use sqlx::PgTransaction;
 
 use super::event::Event;
 use super::event_type::EventType;
-use super::function_table::{Call, FunctionTable, SecondStep};
+use super::function_table::{Call, FunctionTable};
 use super::outbox::Outbox;
 use crate::inbox::handler::HandlerError;
+
+const MAX_CALL_TIMEOUT: Duration = Duration::from_mins(30);
+
+/// A longer lifetime makes no difference, and could overflow in the database.
+const MAX_KEY_LIFETIME: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// Functions for events, which share the state `S` and fail with `E`. Pass them to
 /// [`Service::functions`](super::Service::functions).
@@ -157,38 +165,89 @@ impl<S: Send + Sync + 'static, E: 'static> Functions<S, E> {
     /// let functions = Functions::new(payments).on_remote(PLACED, Payments::charge, Payments::record);
     /// ```
     ///
-    /// **Give the provider an idempotency key.** The call is repeated if `record` fails or the process dies
-    /// before the commit, and a paused process can make it late. A retry makes no call once the event is recorded.
+    /// If `record` fails, the result is stored as JSON of up to 1 MiB, and a retry runs only `record`.
+    ///
+    /// **Give the provider an idempotency key.** The call is repeated if it fails or the process dies before the
+    /// commit, and a paused process can make it late. It is not repeated after the [key's lifetime](Self::key_lifetime).
     ///
     /// The type has a [limit](Self::concurrency) and a circuit breaker of its own, so its backlog or outage delays
-    /// no other type. One timeout covers both steps, and the classifier gets the errors of both.
+    /// no other type. Each step has a [timeout](Self::call_timeout), and the classifier gets the errors of both.
     ///
     /// # Panics
     /// The event type has a function already.
     #[track_caller]
-    pub fn on_remote<T: Send + Sync + 'static, R: Send + 'static>(
+    pub fn on_remote<T: Send + Sync + 'static, R: Serialize + DeserializeOwned + Send + 'static>(
         mut self,
         event_type: EventType<T>,
         call: impl for<'a> RemoteFn<&'a S, &'a Event<T>, R, E>,
         record: impl for<'a, 'c> RecordFn<&'a S, T, R, &'a mut PgTransaction<'c>, E>,
     ) -> Self {
-        let shared = Arc::new((Arc::clone(&self.state), Arc::clone(&self.classify), call, record));
+        let for_call = Arc::new((Arc::clone(&self.state), Arc::clone(&self.classify), call));
+        let for_record = Arc::new((Arc::clone(&self.state), Arc::clone(&self.classify), record));
 
-        self.table.add_remote(event_type, move |event| {
-            let shared = Arc::clone(&shared);
-            Box::pin(async move {
-                let (state, classify, call, _) = &*shared;
-                let result = call(state, &event).await.map_err(&**classify)?;
+        self.table.add_remote(
+            event_type,
+            move |event| {
+                let shared = Arc::clone(&for_call);
+                Box::pin(async move {
+                    let (state, classify, call) = &*shared;
+                    call(state, &event).await.map_err(&**classify)
+                })
+            },
+            move |event, result, tx| {
+                let shared = Arc::clone(&for_record);
+                Box::pin(async move {
+                    let (state, classify, record) = &*shared;
+                    record(state, event, result, tx).await.map_err(&**classify)
+                })
+            },
+        );
+        self
+    }
 
-                let second_step: SecondStep = Box::new(move |tx| {
-                    Box::pin(async move {
-                        let (state, classify, _, record) = &*shared;
-                        record(state, event, result, tx).await.map_err(&**classify)
-                    })
-                });
-                Ok(second_step)
-            })
-        });
+    /// Sets how long the provider of a [remote](Self::on_remote) type keeps an idempotency key. The default is
+    /// 23 hours. Choose a little less than the provider promises.
+    ///
+    /// If an earlier call of an event may have reached the provider, and began longer ago than this, the event becomes
+    /// a `KeyExpired` gate instead of another call. Every try may have, unless its error says
+    /// [otherwise](HandlerError::not_executed).
+    ///
+    /// # Panics
+    /// These functions have no earlier `on_remote` for the type.
+    #[track_caller]
+    pub fn key_lifetime<T>(mut self, event_type: EventType<T>, lifetime: Duration) -> Self {
+        self.table.call_settings(event_type, "key_lifetime").key_lifetime = Some(lifetime.min(MAX_KEY_LIFETIME));
+        self
+    }
+
+    /// Declares that the call of a [remote](Self::on_remote) type does no harm however often and however late it is
+    /// repeated, as when it fetches a quote or looks its charge up first.
+    ///
+    /// The type then has no [key's lifetime](Self::key_lifetime), and stores no result: each retry makes the call.
+    ///
+    /// # Panics
+    /// These functions have no earlier `on_remote` for the type.
+    #[track_caller]
+    pub fn safe_to_repeat<T>(mut self, event_type: EventType<T>) -> Self {
+        self.table.call_settings(event_type, "safe_to_repeat").key_lifetime = None;
+        self
+    }
+
+    /// Sets the timeout of a [remote](Self::on_remote) type's call. The default is that of any function, which is 10 s
+    /// unless you change it. The second step keeps that one.
+    ///
+    /// The lease of such an event, and the default grace period of a shutdown, grow to fit both steps.
+    ///
+    /// # Panics
+    /// `timeout` is zero or above 30 minutes, or these functions have no earlier `on_remote` for the type.
+    #[track_caller]
+    pub fn call_timeout<T>(mut self, event_type: EventType<T>, timeout: Duration) -> Self {
+        assert!(
+            !timeout.is_zero() && timeout <= MAX_CALL_TIMEOUT,
+            "the call timeout of {} is out of range: choose more than zero, and at most 30 minutes",
+            event_type.name()
+        );
+        self.table.call_settings(event_type, "call_timeout").timeout = Some(timeout);
         self
     }
 
@@ -201,7 +260,8 @@ impl<S: Send + Sync + 'static, E: 'static> Functions<S, E> {
     /// `calls` is 0, or these functions have no earlier `on_remote` for the type.
     #[track_caller]
     pub fn concurrency<T>(mut self, event_type: EventType<T>, calls: u32) -> Self {
-        self.table.set_concurrency(event_type, calls);
+        assert!(calls > 0, "the concurrency of {} is 0: choose 1 or more", event_type.name());
+        self.table.call_settings(event_type, "concurrency").concurrency = Some(calls);
         self
     }
 

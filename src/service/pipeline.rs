@@ -14,8 +14,9 @@ use super::error::{Error, ErrorKind};
 use crate::display::sentence::safe;
 use crate::inbox;
 use crate::inbox::handler::Handler;
+use crate::inbox::handler::remote::RemoteFunction;
 use crate::model::config::MAX_LONG_LEASE;
-use crate::publisher::{Publisher as _, SelectedEventType};
+use crate::publisher::Publisher as _;
 use crate::reconcile::pair::Verdict;
 use crate::runtime::checks::Cause;
 use crate::runtime::part::Part;
@@ -172,20 +173,22 @@ impl Service {
             let aggregate_types = (!own.is_inbox).then(|| own.own_types.clone());
 
             let is_own =
-                |selected: &SelectedEventType| own.is_inbox || own.own_types.contains(&selected.aggregate_type);
-            let remote_types = self.functions.remote_types().filter(is_own).collect();
-            let first_step = Arc::clone(&self.functions).first_step(self.own_outbox());
+                |it: &RemoteFunction| own.is_inbox || own.own_types.iter().any(|name| name == it.aggregate_type);
+            let remote_functions = self.functions.remote_functions().filter(is_own).collect();
+            let first_step = Arc::clone(&self.functions).first_step();
 
-            let client = all
-                .map_err(unavailable)?
-                .sharing(self.sharing)
-                .reporting_to(self.error_hook.clone())
-                .for_types(aggregate_types)
-                .calling_remotely(remote_types, &first_step);
-            handler = Some(Box::new(client) as Box<dyn AnyClient>);
+            let all = all.map_err(unavailable)?.sharing(self.sharing).reporting_to(self.error_hook.clone());
+            let calling = all.for_types(aggregate_types).calling_remotely(remote_functions, &first_step);
+            handler = Some(calling.await.map_err(unavailable)?);
         }
 
         let name = own.name();
+        let mut setup = setup;
+        if let Some(handler) = &handler {
+            setup.settings.config.fit_grace_to(handler.longest_remote_function());
+        }
+
+        let handler = handler.map(|handler| Box::new(handler) as Box<dyn AnyClient>);
         Ok((name, Box::pin(Part::new(setup, opened, handler)).await.map_err(not_started)?))
     }
 }

@@ -1,7 +1,8 @@
 //! Helpers for an application's tests.
 
+use std::collections::HashMap;
 use std::fmt::Debug;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
@@ -14,9 +15,9 @@ use super::event::{Event, TEST_SOURCE};
 use super::event_type::EventType;
 use super::outbox::in_schema;
 use crate::enqueue::headers;
-use crate::inbox::handler::remote::FirstStep;
+use crate::inbox::handler::remote::{FirstStep, with_result};
 use crate::inbox::handler::transaction::{Applier, ensure_ended};
-use crate::inbox::handler::{self, EventTimes, HandlerError};
+use crate::inbox::handler::{self, EventTimes, HandlerError, TransactionFn};
 use crate::inbox::rollback::{changed_since, states};
 use crate::message::{Message, MessageId, NewMessage};
 use crate::store::quoted;
@@ -45,6 +46,17 @@ pub struct Test {
     service: Service,
     checks_rollback: bool,
     since_first_try: Duration,
+    /// By aggregate id: the event whose last delivery has failed.
+    unfinished: Mutex<HashMap<String, Unfinished>>,
+}
+
+/// An event that blocks its aggregate.
+#[derive(Clone, Debug)]
+struct Unfinished {
+    message: NewMessage,
+    failed_tries: u32,
+    /// What its call has returned, unless that is safe to repeat.
+    call_result: Option<String>,
 }
 
 impl Service {
@@ -55,7 +67,7 @@ impl Service {
     pub async fn test(&self) -> Result<Test, Error> {
         let service = self.clone().outbox(self.own_outbox());
         service.install_tables().await?;
-        Ok(Test { service, checks_rollback: true, since_first_try: Duration::ZERO })
+        Ok(Test { service, checks_rollback: true, since_first_try: Duration::ZERO, unfinished: Mutex::default() })
     }
 }
 
@@ -78,8 +90,12 @@ impl Test {
     /// The function runs twice, with both of its steps if it has two. The first time is the *rollback check*:
     /// it is rolled back, and must leave every table unchanged.
     ///
+    /// An event that fails blocks its aggregate. Deliver the same event again to retry it, or [`skip`](Self::skip) it.
+    /// If its call has succeeded, the retry runs only the second step.
+    ///
     /// # Errors
-    /// The function's own error, or what else would have failed the event.
+    /// The function's own error, or what else would have failed the event. An event that waits behind another one is
+    /// not delivered, and its error is a deferral.
     ///
     /// # Panics
     /// The function writes outside its transaction, or the payload would arrive changed.
@@ -108,32 +124,67 @@ impl Test {
     /// The function writes outside its transaction.
     pub async fn deliver_message(&self, message: NewMessage) -> Result<(), HandlerError> {
         message.validate()?;
+        let mut tried = self.unfinished_try_of(message)?;
+        let delivered = self.try_once(&mut tried).await;
+
+        tried.failed_tries += 1;
+        let aggregate_id = tried.message.aggregate_id.clone();
+        if tried.message.ordered {
+            match &delivered {
+                Ok(()) => self.unfinished().remove(&aggregate_id),
+                Err(_) => self.unfinished().insert(aggregate_id, tried),
+            };
+        }
+        delivered
+    }
+
+    /// Gives up the failed event that blocks this aggregate, as an operator's skip does.
+    ///
+    /// # Panics
+    /// No event blocks it.
+    #[track_caller]
+    pub fn skip(&self, aggregate_id: &str) {
+        let skipped = self.unfinished().remove(aggregate_id);
+        assert!(skipped.is_some(), "no failed event blocks {aggregate_id}, so there is nothing to skip");
+    }
+
+    fn unfinished(&self) -> MutexGuard<'_, HashMap<String, Unfinished>> {
+        self.unfinished.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What earlier deliveries of this message have left. It fails if another one is unfinished (P3).
+    fn unfinished_try_of(&self, message: NewMessage) -> Result<Unfinished, HandlerError> {
+        match self.unfinished().get(&message.aggregate_id).filter(|_| message.ordered) {
+            None => Ok(Unfinished { message, failed_tries: 0, call_result: None }),
+            Some(head) if head.message == message => Ok(head.clone()),
+            Some(Unfinished { message: head, .. }) => {
+                let reason = format!(
+                    "{} waits behind the unfinished {} of {}: deliver that again first, or call `Test::skip`",
+                    message.event_type, head.event_type, head.aggregate_id
+                );
+                Err(HandlerError::deferred(reason, Duration::ZERO))
+            }
+        }
+    }
+
+    async fn try_once(&self, tried: &mut Unfinished) -> Result<(), HandlerError> {
         let Service { pool, own_types, functions, .. } = &self.service;
         let outbox = self.service.own_outbox();
-        let inbox = self.service.inbox().filter(|_| !own_types.contains(&message.aggregate_type));
+        let inbox = self.service.inbox().filter(|_| !own_types.contains(&tried.message.aggregate_type));
         let schema = inbox.unwrap_or(&outbox.schema);
+        let (key, event) = self.store(schema, tried).await?;
 
-        let headers = headers(&message);
-        let (key, id, payload, now): (String, MessageId, String, DateTime<Utc>) =
-            sqlx::query_as(AssertSqlSafe(in_schema(include_str!("sql/test_request.sql"), schema)))
-                .bind(&message.aggregate_type)
-                .bind(&message.aggregate_id)
-                .bind(&message.event_type)
-                .bind(&message.payload)
-                .bind(&headers)
-                .fetch_one(pool)
-                .await?;
-        let mut event = arriving(id, &NewMessage { payload, ..message }, headers)?;
-        let enqueued_at = TimeDelta::from_std(self.since_first_try).ok().and_then(|age| now.checked_sub_signed(age));
-        event.times =
-            EventTimes { enqueued_at: enqueued_at.unwrap_or_default(), since_first_try: self.since_first_try };
-
-        let first_step = Arc::clone(functions).first_step(outbox.clone());
+        let function = Arc::clone(functions).combined(outbox.clone());
+        let first_step = Arc::clone(functions).first_step();
+        let was_answered = tried.call_result.is_some();
         if self.checks_rollback {
-            self.check_rollback(&first_step, event.clone()).await?;
+            self.check_rollback(&first_step, &function, event.clone(), tried).await?;
         }
 
-        let function = first_step(event.clone()).await?;
+        // A crash before the commit would repeat the call of the rollback check too.
+        tried.call_result.take_if(|_| !was_answered);
+        let function = with_result(&function, self.call(&first_step, event.clone(), tried).await?);
+
         let applier = Applier::new(&quoted(schema));
         let mut connection = pool.acquire().await?;
         let mut tx = connection.begin().await?;
@@ -142,15 +193,66 @@ impl Test {
         ensure_ended(&connection).inspect_err(|_| connection.close_on_drop())
     }
 
-    async fn check_rollback(&self, first_step: &FirstStep, event: handler::Event) -> Result<(), HandlerError> {
+    /// Stores the message where nothing dispatches it. Returns its idempotency key, and what a handler would get.
+    async fn store(&self, schema: &str, tried: &Unfinished) -> Result<(String, handler::Event), HandlerError> {
+        let message = &tried.message;
+        let headers = headers(message);
+        let (key, id, payload, now): (String, MessageId, String, DateTime<Utc>) =
+            sqlx::query_as(AssertSqlSafe(in_schema(include_str!("sql/test_request.sql"), schema)))
+                .bind(&message.aggregate_type)
+                .bind(&message.aggregate_id)
+                .bind(&message.event_type)
+                .bind(&message.payload)
+                .bind(&headers)
+                .fetch_one(&self.service.pool)
+                .await?;
+
+        let mut event = arriving(id, &NewMessage { payload, ..message.clone() }, headers)?;
+        let enqueued_at = TimeDelta::from_std(self.since_first_try).ok().and_then(|age| now.checked_sub_signed(age));
+        event.times = EventTimes {
+            enqueued_at: enqueued_at.unwrap_or_default(),
+            since_first_try: self.since_first_try,
+            earlier_tries: tried.failed_tries + u32::from(!self.since_first_try.is_zero()),
+        };
+        Ok((key, event))
+    }
+
+    /// The result of the event's call, if it has one. It makes the call unless that result is stored.
+    async fn call(
+        &self,
+        first_step: &FirstStep,
+        event: handler::Event,
+        tried: &mut Unfinished,
+    ) -> Result<Option<String>, HandlerError> {
+        if tried.call_result.is_some() {
+            return Ok(tried.call_result.clone());
+        }
+
+        let stores_result = self.service.functions.remote_functions().any(|it| {
+            it.settings.key_lifetime.is_some()
+                && it.aggregate_type == event.aggregate_type
+                && it.event_type == event.event_type
+        });
+        let result = first_step(event).await?;
+        tried.call_result = result.clone().filter(|_| stores_result);
+        Ok(result)
+    }
+
+    async fn check_rollback(
+        &self,
+        first_step: &FirstStep,
+        function: &TransactionFn,
+        event: handler::Event,
+        tried: &mut Unfinished,
+    ) -> Result<(), HandlerError> {
         let pool = &self.service.pool;
         let name = event.event_type.clone();
         let before = states(&mut *pool.acquire().await?).await?;
 
-        let result = match first_step(event.clone()).await {
-            Ok(function) => {
+        let result = match self.call(first_step, event.clone(), tried).await {
+            Ok(call_result) => {
                 let mut tx = pool.begin().await?;
-                let result = function(event, &mut tx).await;
+                let result = with_result(function, call_result)(event, &mut tx).await;
                 tx.rollback().await?;
                 result
             }

@@ -105,7 +105,7 @@ impl From<&StoreError> for Obstacle {
 /// SQLSTATEs for an unsupported feature, a missing object or privilege, and an object in the wrong state.
 const SCHEMA_ERRORS: &[&str] = &["0A", "42", "55000"];
 
-fn has_sqlstate(error: &sqlx::Error, prefixes: &[&str]) -> bool {
+pub(crate) fn has_sqlstate(error: &sqlx::Error, prefixes: &[&str]) -> bool {
     let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
     code.is_some_and(|code| prefixes.iter().any(|prefix| code.starts_with(prefix)))
 }

@@ -30,6 +30,7 @@ async fn a_failure_has_its_kind_and_no_effect() {
         (NewMessage::from_json("order", "a", "Step", "1"), FailureKind::InvalidPayload),
     ] {
         assert_eq!(test.deliver_message(message).await.unwrap_err().kind(), kind);
+        test.skip("a");
     }
     assert_eq!(app.entries().await, [""; 0]);
 }

@@ -277,8 +277,6 @@ async fn a_result_waits_for_a_full_pool_beyond_the_pools_own_timeout() {
 // P7
 #[tokio::test]
 async fn a_timeout_in_the_wait_for_a_connection_spends_no_attempt() {
-    // The wait ends 100 ms before the dispatcher's own timeout.
-    test_support::run_alone();
     let app = App::new().await;
     let pool = pool_of_one(&app);
     let provider = Provider::new(&pool);
@@ -296,6 +294,8 @@ async fn a_timeout_in_the_wait_for_a_connection_spends_no_attempt() {
     drop(taken);
     has_entries(&app, &["charge"]).await;
     running.stop().await;
+
+    assert_eq!(provider.calls(), 1);
 }
 
 #[tokio::test]

@@ -67,6 +67,7 @@ BEGIN
            CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version,
            EXISTS (SELECT FROM outbox_audit AS a
                    WHERE a.kind = 'message' AND a.name = wanted::text) AS is_audited,
+           EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = wanted) AS has_call,
            (SELECT p.id FROM outbox AS p
             WHERE (p.aggregate_id, p.id) > (o.aggregate_id, coalesce(last_applied, 0))
               AND (p.aggregate_id, p.id) < (o.aggregate_id, o.id)
@@ -121,6 +122,9 @@ BEGIN
             IF moved_to IS NOT NULL OR outbox_requires_apply() THEN
                 PERFORM outbox_apply_check_predecessor(wanted, message.predecessor);
             END IF;
+        END IF;
+        IF message.has_call THEN
+            PERFORM outbox_apply_call(wanted, message.lease_version);
         END IF;
         INSERT INTO outbox_applied (message_id, revision, aggregate_id, lease_version, transaction_id)
         VALUES (wanted, key_revision, message.aggregate_id, message.lease_version,

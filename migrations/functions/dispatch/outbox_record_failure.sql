@@ -1,5 +1,5 @@
 -- This trigger function writes the history of failed attempts. It sees every gate that is resolved, by any
--- version of the program, so it also keeps the gate of a wait closed (P10).
+-- version of the program, so it also keeps the gates of a wait (P10) and of an expired idempotency key closed.
 --
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_record_failure() RETURNS trigger
@@ -18,13 +18,19 @@ BEGIN
             USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
 
+    IF OLD.status = 'dead' AND NEW.status = 'pending' AND EXISTS (
+        SELECT FROM outbox_call AS c WHERE c.message_id = OLD.id AND c.is_key_expired)
+    THEN
+        RAISE EXCEPTION 'message % may have been executed by a provider that no longer knows its key: look it up '
+            'there, and run `outbox retry` with --result-file or --not-executed', OLD.id
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+
     -- The lock on the message serializes these writes.
     UPDATE outbox_failure AS f SET is_open = is_retried
     WHERE (f.message_id, f.number) = (NEW.id, 1) AND f.is_open <> is_retried;
     IF has_failed THEN
-        next_number := 1 + coalesce(
-            (SELECT f.number FROM outbox_failure AS f WHERE f.message_id = NEW.id
-             ORDER BY f.number DESC LIMIT 1), 0);
+        next_number := outbox_failed_tries(NEW.id) + 1;
         INSERT INTO outbox_failure (message_id, number, is_open, error_code, error)
         VALUES (NEW.id, next_number, is_retried AND next_number = 1, NEW.error_code,
                 left(NEW.last_error, 500))

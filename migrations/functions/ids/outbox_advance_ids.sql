@@ -35,6 +35,8 @@ BEGIN
             END IF;
             -- Sends new INSERT statements to the lock above.
             PERFORM setval('outbox_server', 1);
+        ELSIF pg_sequence_last_value('outbox_server') IS NOT NULL THEN
+            PERFORM setval('outbox_server_since', (date_part('epoch', clock_timestamp()) * 1000000)::bigint);
         END IF;
         used := (SELECT o.id FROM outbox AS o ORDER BY o.id DESC LIMIT 1);
         used := greatest(pg_sequence_last_value(ids), used, 0);

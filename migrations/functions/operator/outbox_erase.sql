@@ -25,6 +25,7 @@ BEGIN
         WHERE o.id = next_id;
         DELETE FROM outbox_replaced AS r WHERE r.message_id = next_id;
         DELETE FROM outbox_failure AS f WHERE f.message_id = next_id;
+        DELETE FROM outbox_call AS c WHERE c.message_id = next_id;
         WITH redacted AS (
             UPDATE outbox_audit AS a SET before = a.before - 'last_error'
             WHERE a.kind = 'message' AND a.name = ANY (audited_names) AND a.before ? 'last_error'

@@ -76,6 +76,7 @@ BEGIN
         -- A successor may have died for lack of the late message. Every other gate needs its own decision.
         new_status := CASE
             WHEN was.is_admitted THEN 'pending'
+            WHEN EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = new_id AND c.is_key_expired) THEN was.status
             WHEN was.lease_version > 0 AND was.died_at IS NOT NULL AND was.last_error NOT LIKE 'Crashed:%'
             THEN 'pending'
             ELSE was.status END;

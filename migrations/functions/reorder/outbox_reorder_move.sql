@@ -14,6 +14,9 @@ DECLARE
     is_copy boolean;
     has_older_key boolean;
 BEGIN
+    -- The time of its first try is about to go, but may be that of a call.
+    PERFORM outbox_note_tries(o.id, true) FROM outbox AS o WHERE o.id = old_id AND o.first_tried_at IS NOT NULL;
+
     -- With an earlier first try, `outbox verify` would take it to have overtaken the late message.
     UPDATE outbox AS o SET id = DEFAULT, first_tried_at = NULL, done_below = NULL
     WHERE o.id = old_id
@@ -27,6 +30,7 @@ BEGIN
     UPDATE outbox_repeat SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_replaced SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_failure SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_call SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_response SET message_id = new_id WHERE message_id = old_id;
     -- This column has no index.
     IF is_copy THEN

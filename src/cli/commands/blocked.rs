@@ -15,6 +15,7 @@ use crate::display::suggestion::literal;
 use crate::display::text::{self, age, one_line};
 use crate::display::waits::{WaitRemedies, WaitWithCommands};
 use crate::inspect::blocked::{self, Blocked, Group, HeadState};
+use crate::inspect::calls::{self, CallState};
 use crate::inspect::gate_kinds::KindCounts;
 use crate::inspect::gates::{self, GateFilter, GateOrder, MOST_COUNTED, Waiting};
 use crate::inspect::show::Row;
@@ -25,7 +26,7 @@ use crate::model::outcome::without_response;
 use crate::options::database::DatabaseArgs;
 use crate::store::{Store, StoreError};
 use crate::system::System;
-use crate::{inbox, inspect};
+use crate::{display, inbox, inspect};
 
 /// The longest cause in a table, in characters.
 const CAUSE_CHARS: usize = 100;
@@ -73,6 +74,9 @@ struct Head<'a> {
     /// `None` if the message was deleted while the page was read.
     attempts: Option<i32>,
     last_error: Option<&'a str>,
+    /// Its call to a provider, if that has succeeded or its key has expired.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    call: Option<CallState>,
 }
 
 #[derive(Serialize)]
@@ -193,7 +197,9 @@ async fn print(
     let waiting = gates::waiting(&store, ids.clone(), max_counted).await?;
     let rows = rows_by_id(&store, &ids).await?;
     let receipts = inbox::receipts(&store, &ids).await?;
-    let heads: Vec<_> = found.iter().map(|it| head(it, rows.get(&it.seen.id), waiting.get(&it.seen.id))).collect();
+    let calls = calls::of(&store, &ids).await?;
+    let detailed = |(it, id)| head(it, rows.get(id), waiting.get(id), calls.get(id).copied());
+    let heads: Vec<_> = found.iter().zip(&ids).map(detailed).collect();
     let blocked = heads.iter().map(|head| WithReceipt { message: head, received: receipts.get(&head.id) }).collect();
 
     let aggregates = heads.iter().map(|head| head.aggregate_id).chain(filter.aggregate.as_deref());
@@ -258,7 +264,7 @@ fn detailed<'a>(
     with_details.collect()
 }
 
-fn head<'a>(head: &'a Blocked, row: Option<&'a Row>, waiting: Option<&Waiting>) -> Head<'a> {
+fn head<'a>(head: &'a Blocked, row: Option<&'a Row>, waiting: Option<&Waiting>, call: Option<CallState>) -> Head<'a> {
     Head {
         id: head.seen.id,
         aggregate_type: &head.aggregate_type,
@@ -275,6 +281,7 @@ fn head<'a>(head: &'a Blocked, row: Option<&'a Row>, waiting: Option<&Waiting>) 
         oldest_waiting_seconds: waiting.and_then(|waiting| waiting.oldest_seconds),
         attempts: row.map(|row| row.attempts),
         last_error: row.and_then(|row| row.last_error.as_deref()),
+        call,
     }
 }
 
@@ -319,6 +326,7 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, waits: Option<String>, ne
     let mut paragraphs = vec![text::fitted(header, rows.collect(), &["age", "event", "waiting"])];
     paragraphs.extend(waits);
     paragraphs.extend(explanations_without_waits(&kinds));
+    paragraphs.extend(display::calls::summary(heads.iter().filter_map(|head| head.call)));
     paragraphs.push(next);
     paragraphs.join("\n\n")
 }

@@ -244,6 +244,10 @@ fn story<'a>(row: &Row, answers: impl Iterator<Item = &'a Answered>, state: Stri
             "reschedule" => "made due",
             "reorder" => "reordered",
             "reapply" => "released to be applied again",
+            "not-executed" => "confirmed as not executed",
+            "supply-result" => "given its call's result",
+            "keep-result" => "left with its call's result",
+            "discard-result" => "stripped of its call's result",
             other => other,
         };
         story.push(format!("{what} by {}", answer.answered_by));

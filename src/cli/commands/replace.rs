@@ -10,9 +10,9 @@ use crate::cli::output::Output;
 use crate::cli::resolve;
 use crate::input::payload::{read_headers, read_payload};
 use crate::input::values::{name, not_blank};
-use crate::operator::Action;
 use crate::operator::repair::Repair;
 use crate::operator::resolution::NewContents;
+use crate::operator::{Action, CallDecision};
 use crate::options::database::DatabaseArgs;
 use crate::registry;
 
@@ -53,6 +53,12 @@ pub(crate) struct ReplaceArgs {
     reason: String,
     #[command(flatten)]
     consent: Consent,
+    /// If its call to a provider has succeeded: run only the second step, with the stored result
+    #[arg(long, group = "call")]
+    keep_result: bool,
+    /// If its call to a provider has succeeded: delete the stored result, and call the provider again
+    #[arg(long, group = "call")]
+    discard_result: bool,
     #[command(flatten)]
     by: By,
     #[command(flatten)]
@@ -86,5 +92,8 @@ pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: 
     {
         tracing::warn!(aggregate.type = name, "no running dispatcher has a route for the new aggregate type");
     }
-    resolve::execute(consent.of(action), target, wait.timeout(), database, output).await
+
+    let keeps = args.keep_result.then_some(CallDecision::KeepResult);
+    let action = consent.of(action, keeps.or(args.discard_result.then_some(CallDecision::DiscardResult)))?;
+    resolve::execute(action, target, wait.timeout(), database, output).await
 }

@@ -52,7 +52,8 @@ pub(crate) struct RestoreArgs {
     /// which, and `name` is what it passes to `outbox_deduplicate`, if it has no inbox
     #[arg(long, value_name = "NAME[,KEY=VALUE]...", value_parser = PeerArg::consumer)]
     consumer: Vec<PeerArg>,
-    /// The time of the last commit that survived, or earlier; shows whether a producer has purged too much
+    /// The time of the last commit that survived, or earlier; shows whether a producer has purged too much,
+    /// and since when calls to a provider may be lost
     /// [default: as an inbox with a direct route has recorded it]
     #[arg(long, value_name = "TIME", value_parser = time)]
     backup_time: Option<DateTime<Utc>>,

@@ -18,6 +18,7 @@ use crate::inbox::external::{self, Repeat};
 use crate::input::message_ref::MessageRef;
 use crate::inspect::audit::{Answered, AuditFilter};
 use crate::inspect::behind::OwedMessages;
+use crate::inspect::calls::{self, CallState};
 use crate::inspect::chain::{self, Replayed};
 use crate::inspect::show::{Contents, Failure, Head, HeldBy, Original, Row};
 use crate::message::MessageId;
@@ -66,6 +67,12 @@ struct Document<'a> {
     /// The wait for a predecessor that holds it back.
     #[serde(skip_serializing_if = "Option::is_none")]
     wait: Option<WaitWithCommands<'a>>,
+    /// Its call to a provider, if that has succeeded or its key has expired.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    call: Option<CallState>,
+    /// What that call has returned, when the contents were asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    call_result: Option<&'a RawValue>,
     /// Operator actions, oldest first.
     history: &'a [Answered],
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
@@ -177,6 +184,9 @@ async fn show(
     let wait = inspect::waits::of_aggregate(&store, &row.aggregate_id).await?;
     let wait = wait.filter(|wait| wait.holds_back(id) && row.done_at.is_none());
 
+    let call = calls::of(&store, &[id]).await?.remove(&id);
+    let call_result = if args.payload { calls::result(&store, id).await? } else { None };
+
     let contents = if args.payload { inspect::contents(&store, id).await? } else { None };
     let replaced = if args.payload { operator::replaced_contents(&store, id).await? } else { Vec::new() };
     let original = if args.payload { inspect::original(&store, id).await? } else { None };
@@ -198,6 +208,8 @@ async fn show(
         owed_to: &owed_to,
         gate_kinds: kinds.all(id).iter().map(|kind| kind.guidance()).collect(),
         wait: wait.as_ref().map(|wait| remedies.document(wait)),
+        call,
+        call_result: json(call_result.as_ref())?,
         history: &history,
         resends: &resends,
         failures: &failures,
@@ -211,7 +223,8 @@ async fn show(
     };
 
     output.write_verbatim(&document, || {
-        let written = original.as_ref().map(written).unwrap_or_default();
+        let mut written = original.as_ref().map(written).unwrap_or_default();
+        written.extend(call_result.clone().map(|result| ("call's result", result)));
         let mut whole = contents
             .iter()
             .chain(&other_contents)
@@ -238,7 +251,7 @@ async fn show(
 
         format!(
             "{}{}\n\n{}{}{}{}{advice}{cut}",
-            text(&row, received, &owed_to, contents.as_ref(), &written),
+            text(&row, received, &owed_to, call, contents.as_ref(), &written),
             other_version.as_ref().map(|it| replayed_text(id, it, other_contents.as_ref())).unwrap_or_default(),
             story(&row, &history, &replaced, &resends),
             failures_text(&failures),
@@ -424,6 +437,7 @@ fn text(
     row: &Row,
     received: Option<&Receipt>,
     owed_to: &[&str],
+    call: Option<CallState>,
     contents: Option<&Contents>,
     written: &[(&'static str, String)],
 ) -> String {
@@ -451,6 +465,7 @@ fn text(
         ("lease owner", row.lease_owner.clone()),
         ("lease until", row.lease_until.map(time)),
         ("last error", row.last_error.clone()),
+        ("call", call.map(display::calls::sentence)),
         ("done at", row.done_at.map(time)),
         ("skipped because", row.skip_reason.clone()),
         ("broker message id", row.broker_message_id.clone()),

@@ -7,7 +7,7 @@ use clap::Args;
 use super::filter::FilterArgs;
 use crate::input::message_ref::MessageRef;
 use crate::input::values::{Rate, Span};
-use crate::operator::Action;
+use crate::operator::{Action, CallDecision, OperatorError};
 
 /// One message, or filters.
 #[derive(Args, Debug)]
@@ -57,12 +57,24 @@ pub(crate) struct Consent {
     /// overwrites no newer state
     #[arg(long)]
     out_of_order: bool,
+    /// Confirm that the provider has executed no call of these messages, so that it is called again
+    /// and the lifetime of their idempotency keys starts anew
+    #[arg(long, requires = "reason", group = "call")]
+    not_executed: bool,
 }
 
 impl Consent {
-    pub(crate) const fn of<'a>(&self, action: Action<'a>) -> Action<'a> {
+    /// `call` is the decision of one of the command's own options, which exclude `--not-executed`.
+    pub(crate) fn of<'a>(
+        &self,
+        action: Action<'a>,
+        call: Option<CallDecision<'a>>,
+    ) -> Result<Action<'a>, OperatorError> {
         let action = if self.apply_again { action.applying_again() } else { action };
-        if self.out_of_order { action.allowing_out_of_order() } else { action }
+        let action = if self.out_of_order { action.allowing_out_of_order() } else { action };
+
+        let decision = call.or(self.not_executed.then_some(CallDecision::NotExecuted));
+        decision.map_or(Ok(action), |decision| action.deciding(decision))
     }
 }
 

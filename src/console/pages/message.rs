@@ -247,8 +247,11 @@ async fn obstacles(live: &Live, row: &Row) -> Result<Markup, Failure> {
     let wait = inspect::waits::of_aggregate(&live.store, &row.aggregate_id).await?;
     let wait = wait.filter(|wait| wait.holds_back(row.id) && row.status != Status::Done);
 
+    let call = inspect::calls::of(&live.store, &[row.id]).await?.remove(&row.id);
+
     Ok(html! {
         (wait_notice(live, wait.as_slice(), 1))
+        @if let Some(call) = call { (notice(Tone::Warning, &html! { "Note that " (display::calls::sentence(call)) "." })) }
         @if is_unserved { (notice(Tone::Bad, &html! { "No dispatcher is running." })) }
         @if let Some(gate) = gate {
             (notice(Tone::Bad, &html! { "Its aggregate is blocked at the later message " (link::message(&live.name, gate.id)) "." }))

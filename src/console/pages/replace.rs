@@ -35,7 +35,7 @@ use crate::model::gate_kind::GateKind;
 use crate::operator::overrides::overrides;
 use crate::operator::repair::Repair;
 use crate::operator::resolution::NewContents;
-use crate::operator::{self, Action, OperatorError, Preview, Viewed};
+use crate::operator::{self, Action, CallDecision, OperatorError, Preview, Viewed};
 use crate::{inbox, inspect};
 
 #[derive(Default, Deserialize)]
@@ -54,12 +54,28 @@ pub(crate) struct Form {
     event_type: String,
     reason: String,
     out_of_order: bool,
+    /// What becomes of a call that has succeeded.
+    call: Option<CallChoice>,
     /// Digests of the payload and headers that the editor started with.
     old_payload: String,
     old_headers: String,
     /// The digest of the contents whose diff was shown.
     reviewed: String,
     copy: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum CallChoice {
+    KeepResult,
+    DiscardResult,
+}
+
+/// The choices that only some messages need.
+#[derive(Clone, Copy, Default)]
+struct Choices {
+    is_late: bool,
+    has_call_result: bool,
 }
 
 /// Browsers submit every line break as CRLF.
@@ -93,7 +109,7 @@ impl Form {
     }
 
     fn digest(&self) -> String {
-        digest(&format!("{:?}", (self.edited(), self.repair(), self.out_of_order)))
+        digest(&format!("{:?}", (self.edited(), self.repair(), self.out_of_order, self.call)))
     }
 
     /// The payload and headers, where they were edited. What was not stays as it is, byte for byte.
@@ -126,7 +142,23 @@ impl Form {
         .map(|(option, value)| (option, bare(value)))
     }
 
-    fn render(&self, seen: &Seen, reviewed: Option<String>, is_late: bool) -> Markup {
+    fn call_choice(&self) -> Markup {
+        html! {
+            fieldset {
+                legend { "Its call to the provider has succeeded" }
+                label.choice {
+                    input type="radio" name="call" value="keep-result" required checked[self.call == Some(CallChoice::KeepResult)];
+                    span { "Keep the result, and run only the second step (" code { "--keep-result" } ")" }
+                }
+                label.choice {
+                    input type="radio" name="call" value="discard-result" checked[self.call == Some(CallChoice::DiscardResult)];
+                    span { "Discard the result, and call the provider again (" code { "--discard-result" } ")" }
+                }
+            }
+        }
+    }
+
+    fn render(&self, seen: &Seen, reviewed: Option<String>, choices: Choices) -> Markup {
         let has_names = self.names().iter().any(|(_, value)| !value.is_empty());
 
         html! {
@@ -150,7 +182,8 @@ impl Form {
                         (input("New event type", "event_type", &self.event_type))
                     }
                 }
-                @if is_late { (out_of_order(self.out_of_order)) }
+                @if choices.is_late { (out_of_order(self.out_of_order)) }
+                @if choices.has_call_result { (self.call_choice()) }
                 (reason(&self.reason))
                 @if let Some(reviewed) = reviewed {
                     input type="hidden" name="reviewed" value=(reviewed);
@@ -164,8 +197,8 @@ impl Form {
 }
 
 pub(super) fn editor(seen: &Seen, contents: &Viewed) -> Markup {
-    // The review offers what a late message needs.
-    Form::of(contents).render(seen, None, false)
+    // The review offers any further choice.
+    Form::of(contents).render(seen, None, Choices::default())
 }
 
 pub(crate) async fn submit(
@@ -185,7 +218,10 @@ pub(crate) async fn submit(
         return Ok(command(&live, &seen, &form, contents).flag("apply-again", is_refused).into_response());
     }
 
-    let is_late = inspect::gate_kinds(&live.store, &[seen.id]).await?.all(seen.id).contains(&GateKind::LateArrival);
+    let choices = Choices {
+        is_late: inspect::gate_kinds(&live.store, &[seen.id]).await?.all(seen.id).contains(&GateKind::LateArrival),
+        has_call_result: inspect::calls::of(&live.store, &[seen.id]).await?.values().any(|call| call.has_succeeded()),
+    };
     let (action, Preview { moved, reordered }) = match validate(&live, &user, &seen, &form, contents, is_refused).await
     {
         Ok(valid) => valid,
@@ -193,7 +229,7 @@ pub(crate) async fn submit(
         Err(failure) => {
             let problem = notice(Tone::Bad, &html! { span { strong { "Not replaced. " } (prose(&failure.text)) } });
             return Ok(
-                (failure.status, page(&live, &seen, &problem, &form.render(&seen, None, is_late))).into_response()
+                (failure.status, page(&live, &seen, &problem, &form.render(&seen, None, choices))).into_response()
             );
         }
     };
@@ -204,7 +240,7 @@ pub(crate) async fn submit(
 
     // The diff discloses the old contents, so it is audited like any view.
     let old = Form::of(&operator::view(&live.store, seen.id, &user.name).await?);
-    let risk = action.replacement_risk(&live.store, seen.id).await?;
+    let risk = action.foreseen_risk(&live.store, seen.id).await?;
     let overrides = overrides(&live.store, action.resolution(), &[seen.id], |_| reordered.is_some()).await?;
 
     let review = html! {
@@ -228,7 +264,7 @@ pub(crate) async fn submit(
         }
     };
 
-    Ok(page(&live, &seen, &review, &form.render(&seen, Some(form.digest()), is_late)).into_response())
+    Ok(page(&live, &seen, &review, &form.render(&seen, Some(form.digest()), choices)).into_response())
 }
 
 /// The action, and what it would do to other messages.
@@ -252,6 +288,11 @@ async fn validate<'a>(
     let action = build(contents, form.repair(), user.name.as_str(), extract::reason(&form.reason)?)?;
     let action = if applies_again { action.applying_again() } else { action };
     let action = if form.out_of_order { action.allowing_out_of_order() } else { action };
+    let action = match form.call {
+        Some(CallChoice::KeepResult) => action.deciding(CallDecision::KeepResult)?,
+        Some(CallChoice::DiscardResult) => action.deciding(CallDecision::DiscardResult)?,
+        None => action,
+    };
     Ok((action, seen.fence(action)?.preview(&live.store, seen.id).await?))
 }
 
@@ -261,7 +302,9 @@ fn command(live: &Live, seen: &Seen, form: &Form, contents: NewContents<'_>) -> 
         .option("headers-file", contents.headers.map_or("", |_| "headers.json"))
         .option("remove-header", contents.without_headers.first().map_or("", String::as_str))
         .flag("text", form.text)
-        .flag("out-of-order", form.out_of_order);
+        .flag("out-of-order", form.out_of_order)
+        .flag("keep-result", form.call == Some(CallChoice::KeepResult))
+        .flag("discard-result", form.call == Some(CallChoice::DiscardResult));
     let names = form.names().into_iter();
     names.fold(command, |command, (option, value)| command.option(&format!("set-{option}"), value)).reason(&form.reason)
 }

@@ -30,7 +30,7 @@ use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::gate_kind::GateKind;
 use crate::operator::resolution::{Answer, AnswerError};
-use crate::operator::{Action, OperatorError, Risk, wait_until_sent};
+use crate::operator::{Action, CallDecision, OperatorError, Risk, wait_until_sent};
 
 /// How long an action waits for the dispatcher, so that the next page shows the result.
 const RESULT_WAIT: Duration = Duration::from_secs(2);
@@ -195,6 +195,7 @@ fn decision(kind: GateKind, form: impl Fn(&str, &str, &str) -> Markup) -> Markup
     let (summary, retry) = match kind {
         GateKind::InvalidContent => ("Retry this message", html! {}),
         GateKind::RefusedButRecorded => ("The effect is missing", form("again", "Apply again", class)),
+        GateKind::KeyExpired => ("The provider has not executed it", form("not-executed", "Call again", class)),
         GateKind::ChangedReplay => ("The new version stands", form("retry", "Apply it too", class)),
         GateKind::LateArrival => ("Restore the order", form("reorder", "Review", "primary")),
         _ => ("Retry this message", form("retry", "Retry", class)),
@@ -230,6 +231,13 @@ pub(crate) async fn submit(
         "again" if form.copy => {
             let command = Command::for_message(&live, "retry", seen.id).flag("apply-again", true);
             return Ok(command.reason(&form.reason).into_response());
+        }
+        "not-executed" if form.copy => {
+            let command = Command::for_message(&live, "retry", seen.id).flag("not-executed", true);
+            return Ok(command.reason(&form.reason).into_response());
+        }
+        "not-executed" => {
+            Action::retry(&user.name, Some(extract::reason(&form.reason)?)).deciding(CallDecision::NotExecuted)?
         }
         "again" => Action::retry(&user.name, Some(extract::reason(&form.reason)?)).applying_again(),
         "retry" => Action::retry(&user.name, Some(extract::reason(&form.reason)?)),

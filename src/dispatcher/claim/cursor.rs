@@ -8,6 +8,10 @@
 //! A row can still appear behind the position: it committed late, or was locked. So the cursor rewinds
 //! every second, or up to every ten if that would take more than a tenth of the time.
 //!
+//! Beside the backlogs of other event types, a claim *skips* their rows with a cheaper statement, and the cursor
+//! rewinds less often the more it has to skip. So that a late commit need not wait for that, claims then *look back*
+//! over the last seconds.
+//!
 //! Expired leases are searched at each rewind, at least every ten seconds, and by every claim while
 //! some are found. A crashed dispatcher's lane is taken over one message at a time.
 
@@ -26,6 +30,11 @@ const REWIND_INTERVAL: Duration = Duration::from_secs(1);
 const REWIND_SHARE: u32 = 10;
 
 const MAX_REWIND_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Each row that a catch-up skips delays the next rewind by this, up to the maximum interval.
+const INTERVAL_PER_SKIPPED_ROW: Duration = Duration::from_micros(50);
+
+const LOOK_BACK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Maximum rows per scan. Each costs about 1 µs.
 const MAX_WINDOW: u32 = 1_000;
@@ -49,6 +58,7 @@ pub struct Cursor {
     min_window: u32,
     catching_up: Option<CatchUp>,
     rewind_at: Instant,
+    look_back_at: Instant,
     took_over_at: Instant,
     take_over_until: Instant,
     /// Since when the position has been behind the tail.
@@ -64,6 +74,8 @@ struct CatchUp {
     /// That position was the tail, which has been scanned meanwhile.
     to_tail: bool,
     took: Duration,
+    /// The least interval until the next rewind, for the rows that it has skipped.
+    interval_for_skips: Duration,
 }
 
 impl Cursor {
@@ -77,6 +89,7 @@ impl Cursor {
             min_window,
             catching_up: None,
             rewind_at: now,
+            look_back_at: now,
             took_over_at: now,
             take_over_until: now,
             backlog_since: None,
@@ -119,7 +132,24 @@ impl Cursor {
         let to_tail = !self.has_backlog();
         let to = self.detour.end().or(self.from);
         self.from = None;
-        self.catching_up = Some(CatchUp { to, to_tail, took: Duration::ZERO });
+        self.catching_up = Some(CatchUp { to, to_tail, took: Duration::ZERO, interval_for_skips: Duration::ZERO });
+    }
+
+    /// Notes that a claim has skipped these rows, as so many `cursors` do. Call it before [`saw`](Self::saw).
+    pub(super) fn skipped(&mut self, rows: u32, cursors: u32) {
+        if let Some(catch_up) = &mut self.catching_up {
+            let interval = catch_up.interval_for_skips + INTERVAL_PER_SKIPPED_ROW * rows * cursors;
+            catch_up.interval_for_skips = interval.min(MAX_REWIND_INTERVAL * cursors);
+        }
+    }
+
+    /// Whether the next claim looks back for late commits.
+    pub(super) fn looks_back(&mut self, is_notified: bool, now: Instant) -> bool {
+        let is_due = is_notified || now >= self.look_back_at;
+        if is_due {
+            self.look_back_at = now + LOOK_BACK_INTERVAL;
+        }
+        is_due
     }
 
     /// Whether the next claim skips contended rows.
@@ -142,7 +172,8 @@ impl Cursor {
         if let Some(catch_up) = &mut self.catching_up {
             catch_up.took += took;
             if at_end || !self.detour.is_active() && catch_up.to.is_none_or(|to| self.from >= Some(to)) {
-                self.rewind_at = now + (catch_up.took * REWIND_SHARE).clamp(REWIND_INTERVAL, MAX_REWIND_INTERVAL);
+                let interval = (catch_up.took * REWIND_SHARE).clamp(REWIND_INTERVAL, MAX_REWIND_INTERVAL);
+                self.rewind_at = now + interval.max(catch_up.interval_for_skips);
                 if catch_up.to_tail {
                     self.from = self.tail;
                 }
@@ -198,7 +229,8 @@ impl Cursor {
         window.clamp(min, MAX_WINDOW.max(self.min_window))
     }
 
-    fn has_backlog(&self) -> bool {
+    /// Whether the position is behind the tail.
+    pub(super) fn has_backlog(&self) -> bool {
         self.from.is_none() || self.from != self.tail
     }
 }

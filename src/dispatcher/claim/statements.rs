@@ -5,6 +5,8 @@
 //! claim that met no blocked message and no run. If it leaves a message, `claim.sql` follows.
 //! `claim_untried.sql` lets new messages pass a handler's backlog whose messages keep failing.
 //!
+//! Beside an event type's backlog, `seek.sql` skips the rows that a claim passes over, and finds late commits.
+//!
 //! A claim commits synchronously. So no fencing token is issued twice, and no message is claimed before
 //! its predecessor's result is durable.
 //!
@@ -13,6 +15,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use chrono::TimeDelta;
 use serde_json::Value;
 use sqlx::Postgres;
 use sqlx::pool::PoolConnection;
@@ -22,11 +25,17 @@ use crate::dispatcher::destination::policy::TypeSet;
 use crate::dispatcher::destination::retries::EventTypes;
 use crate::dispatcher::lag::{Lag, LagSighting};
 use crate::link::Linker;
-use crate::message::{Message, MessageId};
+use crate::message::{FAILED_TRIES_HEADER, Message, MessageId};
 use crate::model::crash;
 use crate::model::server::ServerStart;
 use crate::store::bounds::Bounds;
 use crate::store::{Position, Session, StoreError, failed, statement};
+
+/// Maximum rows that one seek reads. Other claims wait for it.
+const MAX_SEEK_ROWS: i64 = 20_000;
+
+/// How far a claim looks back. The message of a longer transaction waits for the next rewind.
+const LOOK_BACK: TimeDelta = TimeDelta::seconds(5);
 
 /// Makes a message of a row, if it has one.
 macro_rules! message {
@@ -71,6 +80,14 @@ pub(crate) struct ClaimOptions {
     pub(crate) refunded: TypeSet,
     /// The aggregate types whose messages carry a revision.
     pub(crate) recorded: TypeSet,
+    /// The aggregate types whose messages go to a Rust function, and so carry the number of their tries.
+    pub(crate) in_process: TypeSet,
+    /// The event types among those whose function calls a provider.
+    pub(crate) remote: TypeSet,
+    /// After a window of rows that it passes over, it skips any further ones.
+    pub(crate) skips: bool,
+    /// It also searches behind the tail, for a message that has committed late.
+    pub(crate) looks_back: bool,
     /// The aggregate types whose untried messages go first.
     pub(crate) untried_first: TypeSet,
     /// The event types of which only untried messages are claimed.
@@ -92,6 +109,8 @@ pub(crate) struct ClaimFindings {
     pub(crate) all_lone: bool,
     /// The server of its first statement that returned a row. A pooler can hide a later failover.
     pub(crate) server: Option<ServerStart>,
+    /// The rows of other types that it has skipped.
+    pub(crate) skipped_rows: u32,
 }
 
 /// Leases heads and the messages right behind them (P2). Waits for no lock.
@@ -107,6 +126,7 @@ pub(crate) async fn claim(
     let mut scan = ClaimInProgress {
         successors_per_head: options.successors_per_head,
         excluded_retries: options.excluded_retries.to_json(),
+        skips: options.skips,
         ..ClaimInProgress::new(session, &mut connection, request)
     };
     let lag = options.lag.reading();
@@ -164,6 +184,8 @@ async fn complete(
     options: &ClaimOptions,
 ) -> Result<Vec<Message>, StoreError> {
     messages.sort_by(|one, other| (&one.aggregate_id, one.id).cmp(&(&other.aggregate_id, other.id)));
+    add_tries(session, &mut messages, options).await?;
+
     let recorded: Vec<_> = messages.iter_mut().filter(|message| options.recorded.contains(message)).collect();
     if recorded.is_empty() {
         return Ok(messages);
@@ -182,6 +204,31 @@ async fn complete(
         message.set_key(former_id, (revision > 0).then_some(revision));
     }
     Ok(messages)
+}
+
+/// Tells Rust functions of their messages' earlier tries. Only a call needs a statement for a first lease, since a
+/// restore can have lost its tries.
+async fn add_tries(session: &mut Session, messages: &mut [Message], options: &ClaimOptions) -> Result<(), StoreError> {
+    let may_have_tries = |message: &&Message| {
+        options.remote.contains(message) || message.lease_version > 1 && options.in_process.contains(message)
+    };
+    let (ids, times): (Vec<_>, Vec<_>) =
+        messages.iter().filter(may_have_tries).map(|it| (it.id, it.created_at)).unzip();
+
+    let mut failed_tries = HashMap::new();
+    if !ids.is_empty() {
+        let mut connection = session.connection("claim").await?;
+        let query = sqlx::query_file!("src/dispatcher/sql/tries.sql", &ids, &times);
+        let rows = query.fetch_all(session.executor(&mut connection)).await.map_err(failed("read earlier tries"))?;
+        session.keep(connection);
+        failed_tries.extend(rows.into_iter().map(|row| (row.id, row.failed_tries.to_string())));
+    }
+
+    // A stored header of this name is the producer's, and is not trusted.
+    for message in messages.iter_mut().filter(|message| options.in_process.contains(message)) {
+        message.set_header(FAILED_TRIES_HEADER, failed_tries.get(&message.id).map(String::as_str));
+    }
+    Ok(())
 }
 
 /// Lets the claimed messages for SQS and SNS name their predecessors (P10).
@@ -209,6 +256,7 @@ struct ClaimInProgress<'c> {
     messages: Vec<Message>,
     findings: ClaimFindings,
     successors_per_head: f64,
+    skips: bool,
     /// As of the last statement that returned a row.
     sighting: Option<LagSighting>,
 }
@@ -238,6 +286,15 @@ struct ScanResult {
     lost: u32,
 }
 
+/// Where a seek has ended.
+struct Sought {
+    /// A scan from here begins with the last row that it has read.
+    before_last: Position,
+    rows: i64,
+    /// Whether the claim may take that row.
+    is_wanted: bool,
+}
+
 fn count(count: i64) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
@@ -254,6 +311,7 @@ impl<'c> ClaimInProgress<'c> {
             messages: Vec::new(),
             findings: ClaimFindings::default(),
             successors_per_head: 0.0,
+            skips: false,
             sighting: None,
         }
     }
@@ -273,6 +331,10 @@ impl<'c> ClaimInProgress<'c> {
 
         if !options.untried_first.is_empty() && self.room() > 0 {
             self.claim_untried(&options.untried_first).await?;
+        }
+
+        if let Some(tail) = look.tail.filter(|_| options.looks_back && self.room() > 0) {
+            self.claim_late_commits(tail).await?;
         }
 
         // In live traffic, the cheaper statement usually takes all that is due.
@@ -427,7 +489,44 @@ impl<'c> ClaimInProgress<'c> {
             scanned.reached = part.from;
             scanned.ended = false;
         }
+
+        let has_only_other_types = !scanned.ended && scanned.rows > 0 && i64::from(scanned.excepted) == scanned.rows;
+        if self.skips
+            && has_only_other_types
+            && part.skip == 0
+            && let Some(sought) = self.seek(scanned.reached, false).await?
+        {
+            scanned.reached = sought.before_last;
+            self.findings.skipped_rows += count(sought.rows);
+        }
         Ok(scanned)
+    }
+
+    /// Claims from the first head on that has appeared behind this tail, if there is one. No position moves.
+    async fn claim_late_commits(&mut self, tail: Position) -> Result<(), StoreError> {
+        let from = Position::new(tail.at - LOOK_BACK, 0);
+        if let Some(sought) = self.seek(from, true).await?.filter(|it| it.is_wanted && it.before_last < tail) {
+            self.claim(sought.before_last, self.request.look.tail_window, self.room(), self.bytes()).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads past the due rows that this claim passes over. `None` if nothing is due after `from`.
+    async fn seek(&mut self, from: Position, only_heads: bool) -> Result<Option<Sought>, StoreError> {
+        let query = statement!(
+            seek,
+            routes = self.routes,
+            from_at = from.at,
+            from_id = from.id,
+            max_rows = MAX_SEEK_ROWS,
+            only_heads = only_heads,
+        );
+        let row = query.fetch_optional(self.session.executor(self.connection)).await.map_err(failed("claim"))?;
+        Ok(row.map(|row| Sought {
+            before_last: Position::new(row.at, row.id - 1),
+            rows: row.rows,
+            is_wanted: row.is_wanted,
+        }))
     }
 
     /// The position after the skipped rows; `None` if there are not that many.

@@ -24,7 +24,7 @@ use super::statements::{ClaimFindings, ClaimOptions};
 use super::turns::{ClaimTurns, TurnResult};
 use crate::dispatcher::capacity::{Capacity, PublishLoad, WriteUrgency};
 use crate::dispatcher::destination::Admission;
-use crate::dispatcher::destination::policy::{Expiry, Identity, Packing};
+use crate::dispatcher::destination::policy::{Expiry, Identity, Packing, Policy};
 use crate::dispatcher::lane::Lane;
 use crate::dispatcher::shared::{RunMode, SharedState};
 use crate::message::{Message, MessageId};
@@ -41,6 +41,8 @@ pub(super) struct ClaimTuning {
     other_cursors: HashMap<Exclusion, Cursor>,
     polling: Polling,
     turns: ClaimTurns,
+    /// A producer has announced a message, for which no shared claim has looked yet.
+    is_notified: bool,
     run_share: RunShare,
     options: ClaimOptions,
     may_delay_results: watch::Sender<bool>,
@@ -76,6 +78,8 @@ impl ClaimTuning {
         let options = ClaimOptions {
             refunded: destinations.types_where(|policy| policy.expiry == Expiry::Refunds),
             recorded: destinations.types_where(|policy| policy.identity == Identity::Recorded),
+            in_process: destinations.types_where(Policy::is_in_process),
+            remote: destinations.event_types(),
             lag: shared.lag.clone(),
             ..ClaimOptions::default()
         };
@@ -87,6 +91,7 @@ impl ClaimTuning {
             other_cursors: HashMap::new(),
             polling: Polling::new(shared.mode == RunMode::Drain),
             turns: ClaimTurns::new(destinations),
+            is_notified: false,
             run_share,
             options,
             may_delay_results,
@@ -108,13 +113,24 @@ impl ClaimTuning {
     pub(super) fn next_look(&mut self, admission: &Admission, budget: &ClaimBudget, claim_rows: u32) -> Look {
         self.switch_cursor(&budget.excluded, claim_rows);
 
-        // The rows of a type that was excluded until now are behind the cursor.
-        if self.polling.except(&admission.except) || admission.probes {
+        // The rows of a type that was excluded until now are behind the cursor. A paused event type has its own.
+        let mut except = admission.except.clone();
+        except.retain(|name| !self.options.remote.names().contains(name));
+        if self.polling.except(&except) || admission.probes {
             self.cursor.rewind();
         }
 
         self.cursor.resize(claim_rows);
-        self.cursor.next(Instant::now())
+        let look = self.cursor.next(Instant::now());
+
+        // A late commit of a type with a backlog is still ahead of that type's position.
+        let is_shared = !self.is_own_claim();
+        let is_notified = is_shared && std::mem::take(&mut self.is_notified);
+        self.options.skips = self.turns.types_with_own_claims() > 0;
+        self.options.looks_back = self.options.skips
+            && (is_shared || !self.cursor.has_backlog())
+            && self.cursor.looks_back(is_notified, Instant::now());
+        look
     }
 
     /// Takes up the cursor for this exclusion.
@@ -163,6 +179,7 @@ impl ClaimTuning {
             capacity.adapt(is_filled && request.batch_size < budget.rows, load);
         }
 
+        self.cursor.skipped(findings.skipped_rows, if is_shared { 1 } else { self.turns.types_with_own_claims() });
         let at_end = self.cursor.saw(window, is_filled, sent_at.elapsed(), Instant::now());
         let has_no_backlog = window.waiting == 0 && findings.continued.is_empty() && budget.excluded.is_empty();
         self.set_caught_up(at_end && has_no_backlog);
@@ -237,10 +254,12 @@ impl ClaimTuning {
         self.cursor.rewind();
     }
 
-    /// Notes that a producer has announced a message. Beside an event type's backlog, it is probably one of
-    /// those, and a search for it from the front would scan them all.
+    /// Notes that a producer has announced a message. Beside an event type's backlog, a search from the front would
+    /// pass all of that, so the next claim only looks back.
     pub(super) fn notified(&mut self) {
-        if !self.turns.has_backlog() {
+        if self.turns.types_with_own_claims() > 0 {
+            self.is_notified = true;
+        } else {
             self.polling.notified();
         }
     }

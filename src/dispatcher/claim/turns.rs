@@ -8,8 +8,8 @@
 //! shared, type A, shared, type B, shared, type A, ...
 //! ```
 //!
-//! A *round* ends when each such type is full or has nothing more that is due. Only then does the claimer wait.
-//! Without such a destination, every claim is a shared one.
+//! In a *round*, each such type that has room gets one claim. Another round follows at once if one of those has left
+//! due messages. Without such a destination, every claim is a shared one.
 //!
 //! Excluding a type only while it is full would not do: a thousand calls free a slot during every claim, so
 //! its backlog would fill them all.
@@ -36,8 +36,10 @@ pub(super) struct ClaimTurns {
     selected: Vec<SelectedType>,
     /// The place of the type that has the current claim to itself.
     current: Option<usize>,
-    /// Where the search for the next such type starts.
+    /// The first type that has not had its turn in this round.
     next: usize,
+    /// An own claim of this round has left due messages.
+    needs_another_round: bool,
     is_own_claim_next: bool,
 }
 
@@ -50,10 +52,15 @@ struct SelectedType {
     other_types: TypeSet,
     /// Its messages hold these in place of the dispatcher's capacity, which stays free for others.
     rows: Arc<Semaphore>,
-    /// Shared claims pass over its messages.
-    has_backlog: bool,
-    /// In this round, its own claim has found all that is due.
-    is_caught_up: bool,
+    claims: Claims,
+}
+
+/// Which claims take an event type's messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Claims {
+    Shared,
+    /// It has a backlog, or is full or down.
+    Own,
 }
 
 impl SelectedType {
@@ -83,8 +90,7 @@ impl ClaimTurns {
                 other_types,
                 rows: Arc::new(Semaphore::new(ROWS_PER_SLOT * target.max_concurrency as usize)),
                 // A backlog from before the start must not overfill the first claim.
-                has_backlog: true,
-                is_caught_up: false,
+                claims: Claims::Own,
                 target,
             }
         });
@@ -94,6 +100,7 @@ impl ClaimTurns {
             selected: selected.collect(),
             current: None,
             next: 0,
+            needs_another_round: false,
             is_own_claim_next: false,
         }
     }
@@ -103,40 +110,43 @@ impl ClaimTurns {
         let shared = self.shared_budget(config);
         let own = if self.is_own_claim_next || shared.is_none() { self.next_own_claim(config) } else { None };
         self.current = own.as_ref().map(|(place, _)| *place);
-
-        if own.is_none() && shared.is_none() {
-            self.end_round();
-        }
         own.map(|(_, budget)| budget).or(shared)
     }
 
     fn shared_budget(&mut self, config: &DispatcherConfig) -> Option<ClaimBudget> {
         let mut budget = self.shared.budget(config);
         for selected in &mut self.selected {
-            selected.has_backlog = selected.has_backlog || selected.needs_own_claims(config);
-            if selected.has_backlog {
+            if selected.claims == Claims::Own || selected.needs_own_claims(config) {
+                selected.claims = Claims::Own;
                 budget.excluded.full.add(&selected.target.types);
             }
         }
 
-        let excludes_all = budget.excluded.full.is_all() && self.selected.iter().all(|it| it.has_backlog);
+        let excludes_all = budget.excluded.full.is_all() && self.selected.iter().all(|it| it.claims == Claims::Own);
         (!excludes_all).then_some(budget)
     }
 
-    /// The next type that has both a backlog and room, and the budget of its claim.
+    /// The type whose turn is next, and the budget of its claim. `None` ends the round.
     fn next_own_claim(&mut self, config: &DispatcherConfig) -> Option<(usize, ClaimBudget)> {
-        let count = self.selected.len();
-        (0..count).map(|step| (self.next + step) % count).find_map(|place| {
-            let selected = &mut self.selected[place];
-            if !selected.has_backlog || selected.is_caught_up {
-                return None;
-            }
+        let mut found = self.first_own_claim(self.next, config);
+        if found.is_none() && std::mem::take(&mut self.needs_another_round) {
+            found = self.first_own_claim(0, config);
+        }
 
+        self.next = found.as_ref().map_or(0, |(place, _)| *place);
+        found
+    }
+
+    /// The first type from this place on that has claims of its own, and room.
+    fn first_own_claim(&mut self, from: usize, config: &DispatcherConfig) -> Option<(usize, ClaimBudget)> {
+        let waiting = self.selected.iter_mut().enumerate().skip(from).filter(|(_, it)| it.claims == Claims::Own);
+        let mut budgets = waiting.filter_map(|(place, selected)| {
             let mut budget = selected.budget(config)?;
             budget.excluded.full.clone_from(&selected.other_types);
             budget.run_length = 1;
             Some((place, budget))
-        })
+        });
+        budgets.next()
     }
 
     /// Whether the current claim is for one event type alone.
@@ -144,9 +154,9 @@ impl ClaimTurns {
         self.current.is_some()
     }
 
-    /// Whether shared claims pass over any event type.
-    pub(super) fn has_backlog(&self) -> bool {
-        self.selected.iter().any(|selected| selected.has_backlog)
+    /// How many event types have claims of their own.
+    pub(super) fn types_with_own_claims(&self) -> u32 {
+        self.selected.iter().filter(|selected| selected.claims == Claims::Own).count() as u32
     }
 
     /// Notes what the current claim has found. Returns whether another must follow at once.
@@ -156,15 +166,19 @@ impl ClaimTurns {
         if let Some(place) = self.current {
             let selected = &mut self.selected[place];
             let may_have_retries = selected.limiter.pass_turn(budget, reached_end);
-            selected.is_caught_up = reached_end && !may_have_retries;
-            selected.has_backlog = !selected.is_caught_up;
+            let is_caught_up = reached_end && !may_have_retries;
+
+            selected.claims = if is_caught_up { Claims::Shared } else { Claims::Own };
+            self.needs_another_round |= !is_caught_up;
             self.next = place + 1;
             self.is_own_claim_next = false;
             return true;
         }
 
         for selected in &mut self.selected {
-            selected.has_backlog |= !reached_end && messages.iter().any(|message| selected.target.takes(message));
+            if !reached_end && messages.iter().any(|message| selected.target.takes(message)) {
+                selected.claims = Claims::Own;
+            }
         }
         let is_selected = |message: &&Message| self.selected.iter().any(|selected| selected.target.takes(message));
         let others: Vec<_> = messages.iter().filter(|message| !is_selected(message)).collect();
@@ -172,14 +186,7 @@ impl ClaimTurns {
         let may_have_retries = self.shared.pass_turn(budget, reached_end);
 
         self.is_own_claim_next = self.next_own_claim(config).is_some();
-        if !self.is_own_claim_next {
-            self.end_round();
-        }
         may_have_retries || self.is_own_claim_next
-    }
-
-    fn end_round(&mut self) {
-        self.selected.iter_mut().for_each(|selected| selected.is_caught_up = false);
     }
 
     /// See [`PrefetchLimiter::may_extend`]. The lane of a selected type has only its head.
@@ -191,7 +198,7 @@ impl ClaimTurns {
     pub(super) fn set_claiming(&self, is_claiming: bool) {
         self.shared.set_claiming(is_claiming);
         for selected in &self.selected {
-            selected.limiter.set_claiming(is_claiming && selected.has_backlog && !selected.is_caught_up);
+            selected.limiter.set_claiming(is_claiming && selected.claims == Claims::Own);
         }
     }
 

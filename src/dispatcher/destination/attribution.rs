@@ -219,6 +219,18 @@ impl Attribution {
         self.history
     }
 
+    /// For the failure of a second step. That calls no provider, so a success of any function counts against it.
+    pub(super) fn with_success_elsewhere(
+        &mut self,
+        before: RequestHistory,
+        started: Option<Instant>,
+    ) -> RequestHistory {
+        if started > self.own_streak.since {
+            self.own_streak = FailureStreak::default();
+        }
+        RequestHistory { last_success: before.last_success.max(started), ..before }
+    }
+
     pub(super) fn is_suspect(&self, id: MessageId) -> bool {
         self.suspects.contains_key(&id)
     }
@@ -317,7 +329,7 @@ impl Attribution {
     fn classify(&self, message: &Message, outcome: Outcome, reply: Reply) -> Result<Outcome, AmbiguousFailure> {
         let is_own_error = match outcome {
             Outcome::TimedOut { .. } => self.rules.owns_timeouts,
-            Outcome::Backoff { .. } => matches!(reply, Reply::FromHandler | Reply::None),
+            Outcome::Backoff { .. } => matches!(reply, Reply::FromHandler | Reply::FromSecondStep | Reply::None),
             Outcome::Defer { .. } => true,
             _ => false,
         };

@@ -20,7 +20,7 @@ use std::time::Duration;
 use super::attribution::{Ambiguous, AttributionRules};
 use crate::inbox::handler;
 use crate::message::Message;
-use crate::model::outcome::{ErrorCode, Outcome, Patience, Verdict};
+use crate::model::outcome::{ErrorCode, Outcome, Patience, Trouble, Verdict};
 use crate::model::reply::Reply;
 use crate::publisher::{Destination, Publisher, SelectedEventType};
 
@@ -173,12 +173,31 @@ impl Policy {
         };
         if destination.event_type().is_some() {
             policy.concurrency = Concurrency::Fixed;
+            policy.retry.verdict = call_verdict;
         }
 
         // A function in this process reports a wait for its pool separately, so no queue explains its timeout.
         policy.attribution.owns_timeouts = destination.route().is_clone_of(&handler::IN_PROCESS);
         policy
     }
+}
+
+/// A throttled call needs no growing delay, since its whole event type pauses.
+fn call_verdict(
+    patience: &Patience,
+    message: &Message,
+    outcome: Outcome,
+    reply: Reply,
+    wait: Duration,
+) -> Option<Verdict> {
+    let is_throttled = matches!(outcome, Outcome::Unavailable { trouble: Trouble::Throttled, .. });
+    let mut verdict = (Policy::HANDLER.retry.verdict)(patience, message, outcome, reply, wait)?;
+    if let Verdict::Defer { delay, .. } = &mut verdict
+        && is_throttled
+    {
+        *delay = wait;
+    }
+    Some(verdict)
 }
 
 /// Stands between an aggregate type and an event type in a name of a [`TypeSet`], as in `rules.sql`.

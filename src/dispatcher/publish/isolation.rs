@@ -59,6 +59,7 @@ type Results = Vec<(Outcome, Reply)>;
 pub(super) struct Isolation {
     store: Store,
     config: DispatcherConfig,
+    longest_request: Duration,
     /// Their success is no evidence, since it calls no function.
     ignored_types: Vec<String>,
     started: Instant,
@@ -83,6 +84,7 @@ impl Isolation {
         Self {
             store: shared.store.clone(),
             config: shared.config.clone(),
+            longest_request: shared.destinations.longest_request(),
             ignored_types: shared.application.ignored_types.clone(),
             started: Instant::now(),
             has_applied: AtomicBool::new(false),
@@ -189,7 +191,7 @@ impl Isolation {
         let Some(turn) = self.wait_until(start_by, SUSPECTS.lock()).await else { return withheld(1) };
 
         // A function that blocks its thread outlasts its timeout. The suspect then runs beside it, unmarked.
-        let longest_call = self.config.publish_timeout.saturating_add(FINALIZE_MARGIN);
+        let longest_call = self.longest_request.saturating_add(FINALIZE_MARGIN);
         let exclusive = self.wait_until(Instant::now() + longest_call, CALLS.write()).await;
         if self.stopping.is_cancelled() {
             return withheld(1);

@@ -15,6 +15,7 @@ use std::error::Error;
 use std::time::Duration;
 use std::{fmt, io};
 
+use chrono::{DateTime, SecondsFormat, Utc};
 use sqlx::error::DatabaseError;
 
 use crate::database_error::describe;
@@ -22,6 +23,11 @@ use crate::model::outcome::{MIN_DEFER, Outcome, RESPONSE, Trouble};
 use crate::model::reply::{INVALID_PAYLOAD, NOT_READY, Reply, TRANSACTION_ENDED};
 
 type Cause = Box<dyn Error + Send + Sync>;
+
+const THROTTLED: &str = "the provider asks for fewer calls";
+
+const KEY_EXPIRED: &str =
+    "KeyExpired: the provider may have executed an earlier call, and forgotten its idempotency key";
 
 const READ_ONLY: &str = "25006";
 
@@ -40,12 +46,15 @@ pub struct HandlerError {
     summary: &'static str,
     cause: Cause,
     retry: Retry,
+    is_not_executed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Retry {
     WithBackoff,
     After(Duration),
+    /// As `After`, and a call's whole event type pauses that long.
+    AfterThrottling(Duration),
     WithNextRelease,
     Never,
 }
@@ -71,7 +80,7 @@ struct TransactionEnded(#[source] Option<Cause>);
 pub enum FailureKind {
     /// It is retried with backoff, and becomes a gate after its last attempt.
     Retryable,
-    /// It is [retried after a delay](HandlerError::deferred), and spends no attempt.
+    /// It is [deferred](HandlerError::deferred) or [throttled](HandlerError::throttled), and spends no attempt.
     Deferred,
     /// It [waits for a release](HandlerError::invalid_payload) that can read it.
     InvalidPayload,
@@ -88,7 +97,7 @@ impl HandlerError {
     pub fn kind(&self) -> FailureKind {
         match self.retry {
             _ if self.is_transaction_ended() => FailureKind::Permanent,
-            Retry::After(_) => FailureKind::Deferred,
+            Retry::After(_) | Retry::AfterThrottling(_) => FailureKind::Deferred,
             _ if self.symptom().is_some() => FailureKind::Outage,
             Retry::WithBackoff => FailureKind::Retryable,
             Retry::WithNextRelease => FailureKind::InvalidPayload,
@@ -104,24 +113,74 @@ impl HandlerError {
 
     /// An error that no retry can fix. The message becomes a gate immediately.
     pub fn permanent(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self { summary: "the function rejected the message", cause: error.into(), retry: Retry::Never }
+        Self::new("the function rejected the message", error, Retry::Never)
     }
 
     /// The function cannot read the payload, but its next release may. The message is listed as
     /// failing, and is retried without spending an attempt until
     /// [`max_defer_age`](crate::config::Patience::max_defer_age).
     pub fn invalid_payload(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self { summary: INVALID_PAYLOAD, cause: error.into(), retry: Retry::WithNextRelease }
+        Self::new(INVALID_PAYLOAD, error, Retry::WithNextRelease)
     }
 
     /// The message must wait, for example for a provider or for another aggregate. It is retried after
-    /// `delay` without spending an attempt, until [`max_defer_age`](crate::config::Patience::max_defer_age).
+    /// `delay` and up to a fifth more, without spending an attempt. No wait goes beyond
+    /// [`max_defer_age`](crate::config::Patience::max_defer_age), after which a deferral is an ordinary error.
     pub fn deferred(reason: impl Into<Box<dyn Error + Send + Sync>>, delay: Duration) -> Self {
-        Self { summary: NOT_READY, cause: reason.into(), retry: Retry::After(delay.max(MIN_DEFER)) }
+        Self::new(NOT_READY, reason, Retry::After(delay.max(MIN_DEFER)))
+    }
+
+    /// The provider has refused a [remote call](crate::service::Functions::on_remote) because of its rate limit, as
+    /// with status 429. The call was [not executed](Self::not_executed), and spends no attempt.
+    ///
+    /// This process then makes no call of that event type for `retry_after`, which counts as at least a second and
+    /// at most five minutes. The calls resume at one per second, and approach the rate that the provider accepts.
+    ///
+    /// From any other function, it is a [deferral](Self::deferred).
+    pub fn throttled(reason: impl Into<Box<dyn Error + Send + Sync>>, retry_after: Duration) -> Self {
+        Self::new(THROTTLED, reason, Retry::AfterThrottling(retry_after.max(MIN_DEFER))).not_executed()
+    }
+
+    /// Says that the provider has certainly not executed this try of a
+    /// [remote call](crate::service::Functions::on_remote), as after a refused connection or status 401. The try
+    /// then does not start the [lifetime of the idempotency key](crate::service::Functions::key_lifetime).
+    ///
+    /// **Never say that of a timeout, a broken connection or status 5xx**, after which the provider may have acted.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use ordered_outbox::service::HandlerError;
+    /// let error = HandlerError::deferred("the connection was refused", Duration::from_secs(15)).not_executed();
+    /// assert!(error.is_not_executed());
+    /// ```
+    #[must_use]
+    pub fn not_executed(self) -> Self {
+        Self { is_not_executed: true, ..self }
+    }
+
+    /// Whether it says that the call was [not executed](Self::not_executed).
+    #[must_use]
+    pub const fn is_not_executed(&self) -> bool {
+        self.is_not_executed
+    }
+
+    fn new(summary: &'static str, cause: impl Into<Cause>, retry: Retry) -> Self {
+        Self { summary, cause: cause.into(), retry, is_not_executed: false }
     }
 
     pub(crate) fn of<E: Into<Cause>>(summary: &'static str) -> impl Fn(E) -> Self {
-        move |error| Self { summary, cause: error.into(), retry: Retry::WithBackoff }
+        move |error| Self::new(summary, error, Retry::WithBackoff)
+    }
+
+    /// A call that began at this time may have been executed, and another could be too. This is an exception to P7.
+    pub(super) fn key_expired(called_at: DateTime<Utc>) -> Self {
+        let called_at = called_at.to_rfc3339_opts(SecondsFormat::Secs, true);
+        Self::new(KEY_EXPIRED, format!("look at the provider for a call since {called_at}"), Retry::Never)
+    }
+
+    /// A call has succeeded, but a retry of its second step would have to repeat it.
+    pub(crate) fn unstorable_result(problem: impl Into<Cause>) -> Self {
+        Self::new("the call has succeeded, but its result cannot be stored", problem, Retry::Never)
     }
 
     pub(super) fn panicked(panic: &(dyn Any + Send)) -> Self {
@@ -132,8 +191,7 @@ impl HandlerError {
     /// The function's transaction was rolled back under it. Each later statement has committed by itself,
     /// and a retry would repeat that (P10). So this replaces whatever the function has returned.
     pub(super) fn transaction_ended(returned: Option<Self>) -> Self {
-        let cause = Box::new(TransactionEnded(returned.map(|error| error.cause)));
-        Self { summary: TRANSACTION_ENDED, cause, retry: Retry::Never }
+        Self::new(TRANSACTION_ENDED, TransactionEnded(returned.map(|error| error.cause)), Retry::Never)
     }
 
     pub(super) fn is_transaction_ended(&self) -> bool {
@@ -151,7 +209,7 @@ impl HandlerError {
         let retry = match (self.retry, self.symptom()) {
             _ if self.is_transaction_ended() => Retry::Never,
             _ if is_disconnected => return self.into_outage(),
-            (deferral @ Retry::After(_), _) => deferral,
+            (deferral @ (Retry::After(_) | Retry::AfterThrottling(_)), _) => deferral,
             (_, Some(Symptom::Refusal)) => return self.into_outage(),
             // It may have been a second connection to our own database.
             (Retry::Never, Some(Symptom::Disconnection)) => Retry::WithBackoff,
@@ -161,10 +219,23 @@ impl HandlerError {
         let error = format!("{}{RESPONSE}{self}", self.summary);
         match retry {
             Retry::WithBackoff => (Outcome::Backoff { error }, Reply::FromHandler),
-            Retry::After(delay) => (Outcome::Defer { delay, reason: error }, Reply::Deferral),
+            Retry::After(delay) | Retry::AfterThrottling(delay) => {
+                (Outcome::Defer { delay, reason: error }, Reply::Deferral)
+            }
             Retry::WithNextRelease => (Outcome::Defer { delay: MIN_DEFER, reason: error }, Reply::InvalidPayload),
             Retry::Never => (Outcome::Permanent { error }, Reply::FromHandler),
         }
+    }
+
+    /// The pause that the provider has asked for, if it has throttled the call.
+    pub(super) const fn throttle_pause(&self) -> Option<Duration> {
+        if let Retry::AfterThrottling(pause) = self.retry { Some(pause) } else { None }
+    }
+
+    /// The outcome of a throttled call. Unlike a deferral, it never spends an attempt (P7).
+    pub(super) fn into_throttling(self) -> (Outcome, Reply) {
+        let error = format!("{}{RESPONSE}{self}", self.summary);
+        (Outcome::Unavailable { trouble: Trouble::Throttled, error }, Reply::Pause)
     }
 
     fn into_outage(self) -> (Outcome, Reply) {

@@ -1,57 +1,152 @@
 //! A function in two steps: a call that holds no connection (P5), and a transaction that records its result.
 //!
-//! | step | connection | the message then is |
+//! | step | may take | the message then is |
 //! |---|---|---|
-//! | a retry asks whether the message is recorded | briefly | done without a call, if so |
-//! | the call | none | failed or deferred, if the call says so |
-//! | the record, which is an ordinary function | for its transaction | applied once and in order (P10) |
+//! | a retry reads what [earlier tries](super::calls) have left | a quarter of the timeout | done if it is recorded, and a gate if its key has expired |
+//! | the call, unless its result is stored | the type's own timeout | failed or deferred, if the call says so |
+//! | the wait for a connection | half of the timeout | retried with its result stored, if none comes |
+//! | the second step, which is an ordinary function | the timeout | applied once and in order (P10), or failed with its result stored |
 //!
-//! Only the lease protects the call, so it can be repeated. Each such event type is a destination of its own:
-//! the adaptive limit would take a slow provider for a queue, and under one shared limit, a provider's backlog
-//! would delay every other event.
+//! Only the lease and the provider's idempotency key protect the call, so it can be repeated. Each such event type is
+//! a destination of its own: the adaptive limit would take a slow provider for a queue, and under one shared limit, a
+//! provider's backlog would delay every other event.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use humantime::format_duration;
 use sqlx::Connection as _;
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::Instrument as _;
 
+use super::calls::{EarlierTries, TryEnding};
 use super::error::{FailureKind, HandlerError};
-use super::{CallConnection, Event, Failure, Handler, OWN_TIMEOUT_SHARE, TransactionFn, report};
+use super::pool_share::PoolShare;
+use super::{CallConnection, Event, Failure, Handler, TransactionFn, report};
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::reply::Reply;
 use crate::publisher::{Destination, SelectedEventType};
+use crate::store::StoreError;
 
 /// Between two tries to get a connection from a pool that has given up.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Makes the call for an event, and returns the function that records its result.
-pub(crate) type FirstStep = Arc<dyn Fn(Event) -> BoxFuture<'static, Result<TransactionFn, HandlerError>> + Send + Sync>;
+/// While a result has waited this long for a connection, its type starts no call.
+const OVERDUE_AFTER: Duration = Duration::from_secs(1);
 
-/// An event type whose function has two steps.
+/// How soon the dispatcher asks again whether a result is still overdue.
+const OVERDUE_PAUSE: Duration = Duration::from_millis(500);
+
+/// The longest pause that a provider gets for one response.
+const MAX_THROTTLE_PAUSE: Duration = Duration::from_mins(5);
+
+/// The result of a message that is released untried.
+const WITHHELD: Failure = (Outcome::Untried, Reply::Withheld);
+
+/// Makes the call for an event, and returns its result as JSON. `None` if the event needs no call.
+pub(crate) type FirstStep =
+    Arc<dyn Fn(Event) -> BoxFuture<'static, Result<Option<String>, HandlerError>> + Send + Sync>;
+
+/// How the application wants the calls of one event type to be made.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CallSettings {
+    /// `None`: the dispatcher's `concurrency`.
+    pub(crate) concurrency: Option<u32>,
+    /// `None`: the timeout of any function.
+    pub(crate) timeout: Option<Duration>,
+    /// `None`: the call is safe to repeat.
+    pub(crate) key_lifetime: Option<Duration>,
+}
+
+impl Default for CallSettings {
+    fn default() -> Self {
+        Self { concurrency: None, timeout: None, key_lifetime: Some(Duration::from_hours(23)) }
+    }
+}
+
+/// An event type that the application has registered with two steps.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RemoteFunction {
+    pub(crate) aggregate_type: &'static str,
+    pub(crate) event_type: &'static str,
+    pub(crate) settings: CallSettings,
+}
+
+/// The state of such a type in one handler.
 pub(super) struct RemoteType {
     pub(super) destination: Destination,
     first_step: FirstStep,
-    /// Calls that end together queue here. In the pool's own queue, the application would wait behind them all.
-    connections: Arc<Semaphore>,
+    call_timeout: Duration,
+    key_lifetime: Option<Duration>,
+    pool_share: PoolShare,
+    /// The provider has asked for no call before this.
+    throttled_until: Mutex<Instant>,
+    /// Each result that is overdue holds a clone.
+    overdue_results: Arc<()>,
+}
+
+impl RemoteType {
+    /// How long no call may start, if at all.
+    pub(super) fn pause(&self) -> Option<Duration> {
+        let throttled_until = *self.throttled_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let for_provider = throttled_until.checked_duration_since(Instant::now()).filter(|pause| !pause.is_zero());
+        let for_results = (Arc::strong_count(&self.overdue_results) > 1).then_some(OVERDUE_PAUSE);
+        for_provider.max(for_results)
+    }
+
+    fn throttle(&self, pause: Duration) {
+        let mut until = self.throttled_until.lock().unwrap_or_else(PoisonError::into_inner);
+        *until = (Instant::now() + pause.min(MAX_THROTTLE_PAUSE)).max(*until);
+    }
+}
+
+/// `function`, for an event whose call has returned this result.
+pub(crate) fn with_result(function: &TransactionFn, result: Option<String>) -> TransactionFn {
+    let function = Arc::clone(function);
+    Arc::new(move |event, tx| function(Event { call_result: result.clone(), ..event }, tx))
 }
 
 impl<F> Handler<F> {
     /// Gives each of these event types a destination, whose messages begin with `first_step`.
-    pub(crate) fn calling_remotely(self, event_types: Vec<SelectedEventType>, first_step: &FirstStep) -> Self {
-        let pool_share = (self.pool.options().get_max_connections() as usize * 4 / 5).max(1);
-        let remote_types = event_types.into_iter().map(|event_type| RemoteType {
-            destination: self.destination.for_event_type(event_type),
-            first_step: Arc::clone(first_step),
-            connections: Arc::new(Semaphore::new(pool_share)),
+    pub(crate) async fn calling_remotely(
+        self,
+        functions: Vec<RemoteFunction>,
+        first_step: &FirstStep,
+    ) -> Result<Self, StoreError> {
+        self.call_records.declare(functions.iter().map(|it| (it.aggregate_type, it.event_type)).collect()).await?;
+
+        let shares = PoolShare::divide(self.pool.options().get_max_connections(), functions.len());
+        let remote_types = functions.into_iter().zip(shares).map(|(function, pool_share)| {
+            let call_timeout = function.settings.timeout.unwrap_or(self.publish_timeout);
+            let selected = SelectedEventType {
+                aggregate_type: function.aggregate_type.to_owned(),
+                event_type: function.event_type.to_owned(),
+                concurrency: function.settings.concurrency,
+                max_duration: self.connection_wait() + call_timeout + self.result_wait() + self.publish_timeout,
+            };
+
+            RemoteType {
+                destination: self.destination.for_event_type(selected),
+                first_step: Arc::clone(first_step),
+                call_timeout,
+                key_lifetime: function.settings.key_lifetime,
+                pool_share,
+                throttled_until: Mutex::new(Instant::now()),
+                overdue_results: Arc::default(),
+            }
         });
-        Self { remote_types: remote_types.collect(), ..self }
+        Ok(Self { remote_types: remote_types.collect(), ..self })
+    }
+
+    /// How long the steps of one message can take, for the slowest type.
+    pub(crate) fn longest_remote_function(&self) -> Duration {
+        let types = self.remote_types.iter().filter_map(|remote| remote.destination.event_type());
+        types.map(|selected| selected.max_duration).max().unwrap_or_default()
     }
 
     pub(super) fn remote_type(&self, message: &Message) -> Option<&RemoteType> {
@@ -59,31 +154,67 @@ impl<F> Handler<F> {
         self.remote_types.iter().find(|remote| remote.destination.event_type().is_some_and(takes_it))
     }
 
-    /// Runs both steps for one message.
+    /// Runs the steps that this message still needs.
     pub(super) async fn call_and_record(&self, remote: &RemoteType, message: &Message) -> Result<Reply, Failure> {
-        // The dispatcher's own timeout would count against the message, so a wait for the pool ends just before it.
-        let connect_by = Instant::now() + self.publish_timeout.mul_f64(OWN_TIMEOUT_SHARE);
         let event = Event::new(message, &self.source).map_err(|error| error.into_outcome(false))?;
         let span = report::span(message, &event);
 
-        let calling = async {
-            if message.first_tried.is_some() && self.is_recorded(remote, message).await? {
-                return Ok(None);
+        let steps = async {
+            if !message.may_have_been_tried() {
+                return self.run_both_steps(remote, message, event).await;
             }
-            self.call(remote, message, event, connect_by).await.map(Some)
-        };
-        let Some(record) = calling.instrument(span.clone()).await? else { return Ok(Reply::None) };
 
-        let connect = || self.connect(remote, message, connect_by).instrument(span.clone());
-        let mut applied = Vec::new();
-        let messages = std::slice::from_ref(message);
-        self.apply_on_one_connection(messages, &record, connect_by, connect, &mut applied).await?;
-        Ok(applied.pop().map_or(Reply::None, |(_, reply)| reply))
+            let reply = self.retry(remote, message, event).await?;
+            if reply != Reply::Recorded {
+                self.note(message, TryEnding::Recorded).await;
+            }
+            Ok(reply)
+        };
+        steps.instrument(span).await
+    }
+
+    /// Repeats no call that has succeeded, or whose key the provider may have forgotten.
+    async fn retry(&self, remote: &RemoteType, message: &Message, event: Event) -> Result<Reply, Failure> {
+        let earlier = match self.look_back(remote, message).await {
+            Ok(Some(earlier)) => earlier,
+            Ok(None) => return Ok(Reply::None),
+            Err(failure) => {
+                self.note(message, TryEnding::NotExecuted).await;
+                return Err(failure);
+            }
+        };
+
+        match earlier {
+            EarlierTries::MayCall => self.run_both_steps(remote, message, event).await,
+            EarlierTries::Answered(result) => self.run_second_step(remote, message, Some(result)).await,
+            EarlierTries::KeyExpired(called_at) => Err(self.reported(message, HandlerError::key_expired(called_at))),
+            EarlierTries::LeaseLost => Err(WITHHELD),
+        }
+    }
+
+    /// What earlier tries have left, or `None` if one of them has committed.
+    async fn look_back(&self, remote: &RemoteType, message: &Message) -> Result<Option<EarlierTries>, Failure> {
+        let deadline = Instant::now() + self.connection_wait();
+        let unavailable = |problem: String| {
+            let error = format!("the database is unavailable: {problem}");
+            (Outcome::Unavailable { trouble: Trouble::Network, error }, Reply::NoConnection)
+        };
+        let too_slow = |_elapsed| unavailable("a retry could not read its earlier tries in time".to_owned());
+
+        let reading = timeout_at(deadline, self.call_records.begin_try(message, remote.key_lifetime));
+        let earlier = reading.await.map_err(too_slow)?.map_err(|error| unavailable(error.to_string()))?;
+        // The second step finds out by itself whether it has committed before.
+        if matches!(earlier, EarlierTries::Answered(_) | EarlierTries::LeaseLost) {
+            return Ok(Some(earlier));
+        }
+
+        let checkout = self.connect(remote, message, deadline).await?;
+        let is_recorded = timeout_at(deadline, self.is_recorded(checkout, message)).await.map_err(too_slow)??;
+        Ok((!is_recorded).then_some(earlier))
     }
 
     /// Whether an earlier try has committed. It also rejects a stale request before the provider hears of it.
-    async fn is_recorded(&self, remote: &RemoteType, message: &Message) -> Result<bool, Failure> {
-        let mut checkout = self.connect(remote, message, Instant::now() + self.connection_wait()).await?;
+    async fn is_recorded(&self, mut checkout: CallConnection, message: &Message) -> Result<bool, Failure> {
         let key = message.idempotency_key(&self.source);
 
         let asking = self.applier.is_recorded(&mut checkout.connection, &key);
@@ -96,38 +227,124 @@ impl<F> Handler<F> {
         }
     }
 
-    async fn call(
+    async fn run_both_steps(&self, remote: &RemoteType, message: &Message, event: Event) -> Result<Reply, Failure> {
+        // The pause may have begun since the dispatcher started this request.
+        if remote.pause().is_some() {
+            return Err(WITHHELD);
+        }
+
+        let result = self.call(remote, message, event).await?;
+        let failure = match self.run_second_step(remote, message, result.clone()).await {
+            Ok(reply) => return Ok(reply),
+            Err(failure) => failure,
+        };
+
+        match result {
+            None => self.note(message, TryEnding::NotExecuted).await,
+            Some(_) if remote.key_lifetime.is_none() => {}
+            Some(result) => {
+                let stored = self.call_records.end_try(message, TryEnding::Answered(&result)).await;
+                let rejected =
+                    |_| HandlerError::unstorable_result("the database's encoding lacks one of its characters");
+                stored.map_err(|error| self.reported(message, rejected(error)))?;
+            }
+        }
+        Err(failure)
+    }
+
+    async fn call(&self, remote: &RemoteType, message: &Message, event: Event) -> Result<Option<String>, Failure> {
+        let call = AssertUnwindSafe(async { (remote.first_step)(event).await }).catch_unwind();
+        let call = call.map(|ended| ended.unwrap_or_else(|panic| Err(HandlerError::panicked(&*panic))));
+        let call = report::errors(call, self.error_hook.as_ref(), message, &self.source);
+
+        let error = match timeout(remote.call_timeout, call).await {
+            Ok(Ok(result)) => return Ok(result),
+            Ok(Err(error)) => error,
+            Err(_elapsed) => {
+                let error =
+                    format!("no response within the call's timeout of {}", format_duration(remote.call_timeout));
+                return Err((Outcome::TimedOut { error }, Reply::None));
+            }
+        };
+
+        let throttle_pause = error.throttle_pause();
+        if let Some(pause) = throttle_pause {
+            remote.throttle(pause);
+        }
+        if error.is_not_executed() {
+            self.note(message, TryEnding::NotExecuted).await;
+        }
+
+        Err(match error.kind() {
+            _ if throttle_pause.is_some() => error.into_throttling(),
+            // These spend no attempt in any case.
+            FailureKind::Deferred | FailureKind::InvalidPayload => error.into_outcome(false),
+            // The call may have read through the pool. Only a connection can tell whether that is down (P7).
+            _ => error.into_outcome(!self.is_connected(remote).await),
+        })
+    }
+
+    async fn is_connected(&self, remote: &RemoteType) -> bool {
+        let deadline = Instant::now() + self.connection_wait();
+        let Ok(mut checkout) = self.wait_for_connection(remote, deadline).await else { return false };
+
+        checkout.is_reusable = matches!(timeout(self.connection_wait(), checkout.connection.ping()).await, Ok(Ok(())));
+        checkout.is_reusable
+    }
+
+    /// Applies the message. The timeout starts once it has a connection.
+    async fn run_second_step(
         &self,
         remote: &RemoteType,
         message: &Message,
-        event: Event,
-        connect_by: Instant,
-    ) -> Result<TransactionFn, Failure> {
-        let call = AssertUnwindSafe(async { (remote.first_step)(event).await }).catch_unwind();
-        let call = call.map(|ended| ended.unwrap_or_else(|panic| Err(HandlerError::panicked(&*panic))));
-        let error = match report::errors(call, self.error_hook.as_ref(), message, &self.source).await {
-            Ok(record) => return Ok(record),
-            Err(error) => error,
-        };
-
-        // These spend no attempt in any case.
-        if matches!(error.kind(), FailureKind::Deferred | FailureKind::InvalidPayload) {
-            return Err(error.into_outcome(false));
-        }
-
-        // The call may have read through the pool. Only a connection can tell whether that is down (P7).
-        let deadline = connect_by.min(Instant::now() + self.connection_wait());
-        let is_connected = match self.wait_for_connection(remote, deadline).await {
-            Ok(mut checkout) => {
-                checkout.is_reusable = checkout.connection.ping().await.is_ok();
-                checkout.is_reusable
+        result: Option<String>,
+    ) -> Result<Reply, Failure> {
+        let mut first_connection = Some(self.connect_for_result(remote, message).await?);
+        let deadline = Instant::now() + self.publish_timeout;
+        let connect = || {
+            let first = first_connection.take();
+            async move {
+                match first {
+                    Some(checkout) => Ok(checkout),
+                    None => self.connect(remote, message, deadline).await,
+                }
             }
-            Err(_unavailable) => false,
         };
-        Err(error.into_outcome(!is_connected))
+
+        let (function, mut applied) = (with_result(&self.function, result), Vec::new());
+        let messages = std::slice::from_ref(message);
+        let applying = self.apply_on_one_connection(messages, &function, deadline, connect, &mut applied);
+
+        match timeout_at(deadline, applying).await {
+            Ok(Ok(())) => Ok(applied.pop().map_or(Reply::None, |(_, reply)| reply)),
+            Ok(Err((outcome, Reply::FromHandler))) => Err((outcome, Reply::FromSecondStep)),
+            Ok(Err(failure)) => Err(failure),
+            Err(_elapsed) => {
+                let error =
+                    format!("the second step exceeded its timeout of {}", format_duration(self.publish_timeout));
+                Err((Outcome::TimedOut { error }, Reply::FromSecondStep))
+            }
+        }
     }
 
-    /// Fewer calls are no remedy for a full pool, since a call holds no connection. So this is an outage.
+    /// Further calls would only add to the results that wait, so an overdue one pauses them.
+    async fn connect_for_result(&self, remote: &RemoteType, message: &Message) -> Result<CallConnection, Failure> {
+        let mut connecting = pin!(self.connect(remote, message, Instant::now() + self.result_wait()));
+        if let Ok(connected) = timeout(OVERDUE_AFTER, &mut connecting).await {
+            return connected;
+        }
+
+        let _overdue = Arc::clone(&remote.overdue_results);
+        connecting.await
+    }
+
+    /// How long a result waits for its connection. With the default timeout, all steps fit into the grace period
+    /// of a shutdown.
+    fn result_wait(&self) -> Duration {
+        self.publish_timeout / 2
+    }
+
+    /// A lack of connections spends no attempt (P7).
     async fn connect(
         &self,
         remote: &RemoteType,
@@ -141,14 +358,14 @@ impl<F> Handler<F> {
         })
     }
 
-    /// Outlasts the pool's own timeout, and a short outage. To give up would cost another call.
+    /// Outlasts the pool's own timeout, and a short outage.
     async fn wait_for_connection(&self, remote: &RemoteType, deadline: Instant) -> sqlx::Result<CallConnection> {
         let mut last_error = sqlx::Error::PoolTimedOut;
         let waiting = async {
-            let turn = Arc::clone(&remote.connections).acquire_owned().await.ok();
+            let place = remote.pool_share.acquire().await;
             loop {
                 match self.pool.acquire().await {
-                    Ok(connection) => return Ok(CallConnection::new(connection, &self.calls, turn)),
+                    Ok(connection) => return Ok(CallConnection::new(connection, &self.calls, place)),
                     Err(error @ sqlx::Error::PoolClosed) => return Err(error),
                     Err(error) => last_error = error,
                 }
@@ -158,5 +375,18 @@ impl<F> Handler<F> {
 
         let waited = timeout_at(deadline, waiting).await;
         waited.unwrap_or(Err(last_error))
+    }
+
+    /// Stores an ending without a result. If that fails, the try counts as a call, which is the safe side.
+    async fn note(&self, message: &Message, ending: TryEnding<'_>) {
+        if let Err(error) = self.call_records.end_try(message, ending).await {
+            tracing::warn!(%error, "the end of a call was not stored");
+        }
+    }
+
+    /// The failure for an error that no function has returned, but of which the application should learn.
+    fn reported(&self, message: &Message, error: HandlerError) -> Failure {
+        report::error(&error, self.error_hook.as_ref(), message, &self.source);
+        error.into_outcome(false)
     }
 }

@@ -49,10 +49,21 @@ pub(super) async fn errors<T>(
     let result = call.await;
     watched.has_ended = true;
 
-    if let Err(error) = &result {
-        watched.report(error);
+    if let Err(failure) = &result {
+        error(failure, hook, message, source);
     }
     result
+}
+
+/// Tells `hook` of this error.
+pub(super) fn error(error: &HandlerError, hook: Option<&ErrorHook>, message: &Message, source: &str) {
+    let Some(ErrorHook(hook)) = hook else { return };
+
+    // The function has consumed its event. Reading it again costs a successful call nothing.
+    if let Ok(event) = Event::new(message, source) {
+        // The panic has been printed, and must not change what becomes of the message.
+        let _panic = catch_unwind(AssertUnwindSafe(|| hook(event, error)));
+    }
 }
 
 /// A timeout drops the call, so only a destructor can report it.
@@ -63,22 +74,10 @@ struct WatchedCall<'a> {
     has_ended: bool,
 }
 
-impl WatchedCall<'_> {
-    fn report(&self, error: &HandlerError) {
-        let Some(ErrorHook(hook)) = self.hook else { return };
-
-        // The function has consumed its event. Reading it again costs a successful call nothing.
-        if let Ok(event) = Event::new(self.message, self.source) {
-            // The panic has been printed, and must not change what becomes of the message.
-            let _panic = catch_unwind(AssertUnwindSafe(|| hook(event, error)));
-        }
-    }
-}
-
 impl Drop for WatchedCall<'_> {
     fn drop(&mut self) {
         if !self.has_ended && !std::thread::panicking() {
-            self.report(&CANCELLED.into());
+            error(&CANCELLED.into(), self.hook, self.message, self.source);
         }
     }
 }

@@ -215,6 +215,9 @@ fn operator() -> Vec<Probe> {
         explain("recover", query_file!("src/operator/sql/recover.sql", "", "")),
         run("repair", query_file!("src/operator/sql/repair.sql", 0, 0, json!({}), "", "", false)),
         run("apply again", query_file!("src/operator/sql/apply_again.sql", UNUSED_ID, UNUSED_ID, "", "")),
+        run("decide on a call", query_file!("src/operator/sql/decide_call.sql", NO_IDS, NO_IDS, "", "", "", "", "")),
+        explain("begin a restore", query_file!("src/inbox/sql/begin_restore.sql", EPOCH, 0.0)),
+        explain("end a restore", query_file!("src/inbox/sql/end_restore.sql", EPOCH)),
         run("unskip", query_file!("src/operator/sql/unskip.sql", 0, "", "")),
         run("reorder", query_file!("src/operator/sql/reorder.sql", "", "", "", true)),
         explain("stop waiting", query_file!("src/operator/sql/stop_waiting.sql", "", "", "")),
@@ -248,6 +251,11 @@ fn handlers() -> Vec<Probe> {
         run("begin a call alone", query_file!("src/dispatcher/sql/alone_begin.sql", 0, 0, 0.0, NO_TEXTS, "", NO_TEXTS)),
         run("end a call alone", query_file!("src/dispatcher/sql/alone_end.sql", 0, 0, "")),
         run("mark a shutdown", query_file!("src/dispatcher/sql/mark_stopping.sql", NO_IDS, NO_IDS, "")),
+        run("prolong a lease", query_file!("src/dispatcher/sql/prolong.sql", 0, 0, 0.0)),
+        run("begin a call", query_file!("src/inbox/handler/sql/begin_call.sql", 0, 0, false, 0.0)),
+        run("end a call", query_file!("src/inbox/handler/sql/end_call.sql", 0, 0, false, "", "")),
+        run("declare remote types", query_file!("src/inbox/handler/sql/declare_remote_types.sql", NO_TEXTS, NO_TEXTS)),
+        run("read earlier tries", query_file!("src/dispatcher/sql/tries.sql", NO_IDS, NO_TIMES)),
         run("read revisions", query_file!("src/dispatcher/sql/revisions.sql", NO_IDS)),
     ]
 }

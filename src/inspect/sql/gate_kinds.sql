@@ -8,7 +8,8 @@ SELECT o.id AS "id!", o.aggregate_id AS "aggregate_id!", o.lease_version AS "lea
        ((SELECT true FROM outbox_applied AS a WHERE a.message_id = o.id LIMIT 1)
         OR (SELECT true FROM outbox_response AS s WHERE s.message_id = o.id LIMIT 1)) IS TRUE AS "has_effect!",
        has_function_privilege('outbox_effects(bigint[])', 'EXECUTE') AS "has_privilege!",
-       to_regclass('outbox_wait') IS NOT NULL AS "has_waits!"
+       to_regclass('outbox_wait') IS NOT NULL AS "has_waits!",
+       to_regclass('outbox_call') IS NOT NULL AS "has_calls!"
 FROM unnest($1::bigint[]) AS wanted (id)
 CROSS JOIN LATERAL (
     SELECT o.id, o.aggregate_id, o.status, o.lease_version, o.error_code, o.last_error
