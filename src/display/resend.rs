@@ -43,6 +43,9 @@ impl ResendPlan {
             ],
             _ => vec![format!("this copies {selected} under new ids, which every consumer processes again")],
         };
+        lines.extend(
+            self.preview.by_event_type.iter().map(|(name, copies)| literal(&one_line(&format!("{copies} of {name}")))),
+        );
         if count > u64::from(per_second.get()) {
             lines.push(format!("at {per_second}/s, it takes at least {duration}"));
         }

@@ -25,6 +25,9 @@ const BATCH: usize = 1_000;
 /// A preview names no more versions that it leaves out.
 const MAX_OTHER_VERSIONS: usize = 20;
 
+/// A preview counts no more event types one by one.
+const MAX_EVENT_TYPES: usize = 100;
+
 /// What a resend is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -51,6 +54,9 @@ pub enum Purpose<'a> {
 pub struct Preview {
     /// Messages that can be resent.
     pub messages: u64,
+    /// For copies: their number for each of up to 100 event types.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub by_event_type: BTreeMap<String, u64>,
     /// Those of them that an earlier resend has copied, or sent to the same queue.
     pub repeated: u64,
     /// Those of them that first went to a topic or another destination.
@@ -135,12 +141,22 @@ impl Preview {
                     self.redirected += u64::from(message.queue.as_ref().is_some_and(|first| first != queue));
                     self.waits_until = self.waits_until.max(message.deduplicated_until(queue));
                     self.count_moves(message);
+                } else if let Some(event_type) = &message.event_type {
+                    self.count_copy(event_type);
                 }
                 (&mut self.messages, true)
             }
         };
         *counter += 1;
         is_selected
+    }
+
+    fn count_copy(&mut self, event_type: &str) {
+        if let Some(copies) = self.by_event_type.get_mut(event_type) {
+            *copies += 1;
+        } else if self.by_event_type.len() < MAX_EVENT_TYPES {
+            self.by_event_type.insert(event_type.to_owned(), 1);
+        }
     }
 
     fn note_other_version(&mut self, event_type: &str) {
@@ -197,6 +213,10 @@ pub struct Draft {
     source: Option<String>,
     may_repeat: bool,
     skips_copied: bool,
+    /// The event types that the operator has named.
+    named_types: BTreeSet<String>,
+    /// The other ones whose copies would call a provider again.
+    unnamed_calling_types: BTreeSet<String>,
     debts: DebtsAhead,
     /// A message that is not selected, and that an inbox must get before one that is.
     overtaken: Option<MessageId>,
@@ -228,6 +248,8 @@ impl Draft {
             source,
             may_repeat: purpose != Purpose::Again { repeat: false },
             skips_copied: false,
+            named_types: BTreeSet::new(),
+            unnamed_calling_types: BTreeSet::new(),
             selection: json!("by id"),
             preview: Preview::default(),
         };
@@ -273,6 +295,7 @@ impl Draft {
 
         let is_again = self.queue.is_none();
         let mut period = Period { by_creation: selection.by_creation || !is_again, ..Period::default() };
+        self.named_types.clone_from(&selection.event_types);
         self.skips_copied = selection.skip_copied && is_again;
         // A consumer ignores an original that it has, but applies every copy.
         let selects: fn(&str, &str) -> bool = if is_again { str::eq } else { covers };
@@ -353,6 +376,10 @@ impl Draft {
                 if self.preview.count(&found, self.queue.as_deref(), self.skips_copied) {
                     self.check_source(id, &found.sources)?;
                     items.push(Item { aggregate_id, id });
+
+                    let calls_again = found.calls_provider && self.queue.is_none();
+                    let unnamed = found.event_type.filter(|name| calls_again && !self.named_types.contains(name));
+                    self.unnamed_calling_types.extend(unnamed);
                 }
             }
             self.overtaken = self.debts.add(&self.store, &items).await?;
@@ -379,10 +406,13 @@ impl Draft {
     ///
     /// # Errors
     /// It would copy messages a second time, and its purpose does not allow that. Or it would
-    /// overtake a message that its inbox is owed.
-    pub const fn check(&self) -> Result<(), ResendError> {
+    /// overtake a message that its inbox is owed, or call a provider for a type that the selection does not name.
+    pub fn check(&self) -> Result<(), ResendError> {
         if let Some(id) = self.overtaken {
             Err(ResendError::Owed(id))
+        } else if !self.unnamed_calling_types.is_empty() {
+            let copies = self.preview.by_event_type.clone();
+            Err(ResendError::CallsProvider { event_types: self.unnamed_calling_types.clone(), copies })
         } else if self.may_repeat || self.preview.repeated == 0 {
             Ok(())
         } else {

@@ -1,5 +1,7 @@
 //! Why a resend failed or was rejected.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::lease::LeaseError;
 use crate::message::MessageId;
 use crate::store::StoreError;
@@ -66,6 +68,24 @@ pub enum ResendError {
          shows that it has caught up, or select whole aggregates"
     )]
     Owed(MessageId),
+    /// The copies of an event type that was not named would call a provider, and so could charge or pay out again.
+    #[error(
+        "a copy of {} calls its provider again, which can charge or pay out twice: name each type that you want with \
+         --event-type. The selection has {}",
+        listed(event_types.iter().map(|name| format!("{name:?}"))),
+        listed(copies.iter().map(|(name, count)| format!("{count} of {name:?}")))
+    )]
+    #[non_exhaustive]
+    CallsProvider {
+        /// Those types.
+        event_types: BTreeSet<String>,
+        /// The selected messages of each type.
+        copies: BTreeMap<String, u64>,
+    },
+}
+
+fn listed(texts: impl Iterator<Item = String>) -> String {
+    texts.collect::<Vec<_>>().join(", ")
 }
 
 impl From<LeaseError> for ResendError {

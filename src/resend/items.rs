@@ -58,6 +58,10 @@ pub(crate) struct Candidate {
     pub(crate) aggregate_id: Option<String>,
     /// Its first destination.
     pub(crate) queue: Option<String>,
+    /// `None` if it was purged.
+    pub(crate) event_type: Option<String>,
+    /// Whether its type has had a function that calls a provider.
+    pub(crate) calls_provider: bool,
     pub(crate) is_unfinished: bool,
     pub(crate) is_skipped: bool,
     pub(crate) is_copy: bool,

@@ -1,7 +1,9 @@
 -- Called by resend::resend_candidates. The messages $1, for a resend to the queue $2 or as copies.
 -- Locks nothing.
 -- Never zero rows: one for each id, in order, even if its message was purged.
-SELECT own.aggregate_id AS "aggregate_id?", own.queue AS "queue?",
+SELECT own.aggregate_id AS "aggregate_id?", own.queue AS "queue?", own.event_type AS "event_type?",
+       EXISTS (SELECT FROM outbox_remote_type AS t
+               WHERE (t.aggregate_type, t.event_type) = (own.aggregate_type, own.event_type)) AS "calls_provider!",
        (own.status <> 'done') IS TRUE AS "is_unfinished!",
        own.skip_reason IS NOT NULL AS "is_skipped!",
        (own.headers ? 'outbox-original-id') IS TRUE AS "is_copy!",
