@@ -2,6 +2,7 @@
 
 mod aws;
 mod batches;
+mod calls;
 mod crashes;
 mod default_schedule;
 mod embedded;

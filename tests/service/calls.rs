@@ -1,0 +1,8 @@
+//! A provider is never called again blindly: stored results, the lifetime of a key, and throttling.
+
+mod fixture;
+mod freeze;
+mod keys;
+mod limits;
+mod restores;
+mod results;
