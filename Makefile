@@ -378,7 +378,7 @@ release-check: ## Run all recipes and the targets below (as root on Debian 12)
 release-check: release-tools lint lint-workspaces features clients chaos chaos-inbox
 release-check: check-workflows check-manual check-tutorial check-semver check-upgrade check-resend check-postgres19
 release-check: check-package check-registries check-install check-clients check-drivers check-shop check-independence recipes providers
-release-check: check-direct check-kafka check-debezium check-chain check-healing check-failover check-service
+release-check: check-direct check-kafka check-debezium check-chain check-healing check-failover check-service check-provider
 release-check: check-containers check-image check-chart check-shards check-terraform check-emulators fuzz
 
 .PHONY: release-tools
@@ -478,6 +478,11 @@ check-tutorial: up ## Run the shell blocks of docs/tutorial.md, with Prometheus 
 	@$(MAKE) --silent -C clients/python service
 	@$(WITH_SERVICES) OUTBOX_PROGRAM="$(abspath $(DEBUG_PROGRAM))" CHECKOUT_PROGRAMS="$(abspath target/debug)" \
 		target/clients/python/venv/bin/python -B -m pytest -p no:cacheprovider --tb=short -q tests/shop/test_tutorial.py
+
+.PHONY: check-provider
+check-provider: up ## Run the checkout through SQS, while its provider fails for longer than it keeps its keys
+	@$(WITH_SERVICES) cargo test --all-features --package ordered-outbox --package checkout --test checkout \
+		-- --ignored --nocapture bad_day | grep -E '^(bad day|test |thread )| was charged '
 
 .PHONY: check-shop
 check-shop: ## Kill the processes of examples/shop, with and without Kafka, and run docs/other-languages.md [TEST=pattern PROGRAM=]

@@ -49,7 +49,7 @@ def expect(shop: Shop, query: str, output: str) -> None:
 
 def test_the_tutorial_works_as_written(shop: Shop) -> None:
     assert shutil.which("prometheus"), "prometheus is not installed; run `make tools`"
-    shop.ports |= {port: free_port() for port in ("8080", "8081", "9090")}
+    shop.ports |= {port: free_port() for port in ("8080", "8081", "8082", "9090")}
     shop.env["TMPDIR"] = str(shop.folder)
     create_clone(shop)
     for service in ("orders", "payments"):

@@ -2,65 +2,102 @@
 
 use std::time::Duration;
 
-use anyhow::bail;
-use reqwest::{Client, Response, StatusCode};
+use reqwest::{Client, RequestBuilder, Response, StatusCode};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Below a function's timeout of 10 s, which would count as a failed attempt.
+/// Below the call's timeout of 10 s, which would count as a failed attempt.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_secs(15);
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The provider promises 24 hours.
+const KEY_LIFETIME: Duration = Duration::from_hours(23);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "status", rename_all = "snake_case")]
 pub enum Decision {
-    Approved { id: String },
-    Declined { reason: String },
+    Approved {
+        id: String,
+    },
+    Declined {
+        reason: String,
+    },
+    /// The provider decides later, and then sends a webhook.
+    Pending {
+        id: String,
+    },
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProviderError {
+    /// The request has certainly not been executed.
     #[error("{cause}")]
-    Unavailable { cause: String, retry_after: Duration },
+    Refused { cause: String, retry_after: Duration },
+    #[error("the provider says 429 Too Many Requests")]
+    Throttled { retry_after: Duration },
+    /// The request may have been executed.
+    #[error("{cause}")]
+    Unconfirmed { cause: String, retry_after: Duration },
     /// No retry can help.
-    #[error("{0}")]
-    Rejected(String),
+    #[error("the provider rejects this request")]
+    Rejected,
 }
 
 #[derive(Clone)]
 pub struct Provider {
     http: Client,
     url: String,
+    /// How long a request can safely be repeated with its idempotency key.
+    pub key_lifetime: Duration,
 }
 
 impl Provider {
     pub fn new(url: String) -> reqwest::Result<Self> {
         // This fails only if one is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        Ok(Self { http: Client::builder().timeout(TIMEOUT).build()?, url })
+        Ok(Self { http: Client::builder().timeout(TIMEOUT).build()?, url, key_lifetime: KEY_LIFETIME })
     }
 
-    /// A request that timed out may have been carried out. Its retry with the same key gets that decision.
-    pub async fn post(&self, path: &str, key: &str, body: &impl Serialize) -> anyhow::Result<Decision> {
-        let request = self
-            .http
-            .post(format!("{}/{path}", self.url))
-            .header("idempotency-key", key)
-            .header("content-type", "application/json")
-            .body(serde_json::to_vec(body)?);
+    /// While the provider knows this key, it repeats its first response, even an error.
+    pub async fn post<T: DeserializeOwned>(&self, path: &str, key: &str, body: &impl Serialize) -> anyhow::Result<T> {
+        let request = self.http.post(format!("{}/{path}", self.url)).header("idempotency-key", key);
+        send(request.header("content-type", "application/json").body(serde_json::to_vec(body)?)).await
+    }
 
-        let outage = |error: reqwest::Error| ProviderError::Unavailable {
-            cause: format!("{:#}", anyhow::Error::new(error)),
-            retry_after: RETRY_DELAY,
-        };
-        let response = request.send().await.map_err(outage)?;
-        match response.status() {
-            StatusCode::OK => Ok(serde_json::from_slice(&response.bytes().await.map_err(outage)?)?),
-            StatusCode::BAD_REQUEST => bail!(ProviderError::Rejected("the provider rejects this request".to_owned())),
-            status => {
-                let cause = format!("the provider says {status}");
-                bail!(ProviderError::Unavailable { cause, retry_after: retry_after(&response) })
-            }
+    /// The present state of the charge that was requested with this key.
+    pub async fn look_up(&self, key: &str) -> anyhow::Result<Decision> {
+        let mut url = reqwest::Url::parse(&format!("{}/charges", self.url))?;
+        url.path_segments_mut().map_err(|()| anyhow::anyhow!("the provider's URL has no path"))?.push(key);
+        send(self.http.get(url)).await
+    }
+}
+
+async fn send<T: DeserializeOwned>(request: RequestBuilder) -> anyhow::Result<T> {
+    let response = request.send().await.map_err(without_response)?;
+    let (status, retry_after) = (response.status(), retry_after(&response));
+    let cause = format!("the provider says {status}");
+
+    let error = match status {
+        // A decline is an answer too.
+        StatusCode::OK | StatusCode::PAYMENT_REQUIRED => {
+            return Ok(serde_json::from_slice(&response.bytes().await.map_err(without_response)?)?);
         }
+        StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => ProviderError::Rejected,
+        StatusCode::UNAUTHORIZED => ProviderError::Refused { cause, retry_after },
+        StatusCode::TOO_MANY_REQUESTS => ProviderError::Throttled { retry_after },
+        // That includes 409, which says that an earlier try is still running.
+        _ => ProviderError::Unconfirmed { cause, retry_after },
+    };
+    Err(error.into())
+}
+
+fn without_response(error: reqwest::Error) -> ProviderError {
+    let was_never_sent = error.is_connect();
+    let (cause, retry_after) = (format!("{:#}", anyhow::Error::new(error)), RETRY_DELAY);
+    if was_never_sent {
+        ProviderError::Refused { cause, retry_after }
+    } else {
+        ProviderError::Unconfirmed { cause, retry_after }
     }
 }
 

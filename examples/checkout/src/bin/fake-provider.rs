@@ -7,5 +7,7 @@ use checkout::process::{serve, var};
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().init();
-    serve(var("PROVIDER_API")?, FakeProvider::default().api()).await
+    let provider = FakeProvider::default();
+    provider.books().webhook_url = var("PAYMENTS_API").ok().map(|address| format!("http://{address}/webhook"));
+    serve(var("PROVIDER_API")?, provider.api()).await
 }

@@ -6,6 +6,7 @@ use checkout::fake_provider::FakeProvider;
 use checkout::provider::Provider;
 use checkout::{orders, payments};
 use ordered_outbox::service::{Error, EventType, Outbox};
+use reqwest::StatusCode;
 use sqlx::{AssertSqlSafe, ConnectOptions as _, PgPool};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +20,7 @@ const ORDER_VIEWED: EventType<()> = EventType::new("order", "OrderViewed");
 async fn an_outage_of_the_provider_makes_no_gate(pool: PgPool) -> Result {
     const MAX_ATTEMPTS: u32 = 2;
     let shop = Shop::start(pool, MAX_ATTEMPTS).await?;
-    shop.provider.books().is_down = true;
+    shop.provider.books().outage = Some(StatusCode::SERVICE_UNAVAILABLE);
     shop.place_orders(1).await?;
 
     // A failure can spend an attempt only if another event has succeeded since the last one.
@@ -36,7 +37,7 @@ async fn an_outage_of_the_provider_makes_no_gate(pool: PgPool) -> Result {
         .await?;
     }
 
-    shop.provider.books().is_down = false;
+    shop.provider.books().outage = None;
     wait_for(&shop.orders, 1, "orders WHERE status = 'paid'").await?;
     shop.stop().await
 }
@@ -65,11 +66,11 @@ async fn a_replay_of_a_late_payment_has_the_same_idempotency_keys(pool: PgPool) 
         let shop = Shop::start_with(pool.clone(), provider.clone(), 12).await?;
         let restart_ids = "SELECT setval(pg_get_serial_sequence('outbox', 'id'), $1, false)";
         sqlx::query(restart_ids).bind(first_message_id).execute(&pool).await?;
-        provider.books().is_down = true;
+        provider.books().outage = Some(StatusCode::SERVICE_UNAVAILABLE);
         shop.place_orders(1).await?;
         shop.reach_deadlines().await?;
         wait_for(&pool, 1, "orders WHERE status = 'cancelled'").await?;
-        provider.books().is_down = false;
+        provider.books().outage = None;
         wait_for(&pool, 1, "orders WHERE status = 'refunded'").await?;
         shop.stop().await?;
 
@@ -78,8 +79,24 @@ async fn a_replay_of_a_late_payment_has_the_same_idempotency_keys(pool: PgPool) 
         sqlx::migrate!("migrations/orders").run(&pool).await?;
     }
 
-    assert_eq!(Vec::from_iter(provider.books().by_key.keys()), ["charge-order-1", "refund-order-1"]);
+    let keys: Vec<_> = provider.books().executed.iter().map(|(key, _)| key.clone()).collect();
+    assert_eq!(keys, ["charge-order-1", "refund-order-1"]);
     Ok(())
+}
+
+#[sqlx::test(migrations = "migrations/orders")]
+async fn the_webhook_decides_a_pending_charge(pool: PgPool) -> Result {
+    let shop = Shop::start(pool, 12).await?;
+    let receiver = payments::service(shop.payments.clone(), Provider::new(String::new())?);
+    let webhook_url = serve(payments::webhook(receiver)).await? + "/webhook";
+    shop.provider.books().webhook_url = Some(webhook_url);
+
+    orders::place(&shop.orders, "order-1", &order("pending")).await?;
+
+    wait_for(&shop.orders, 1, "orders WHERE status = 'paid'").await?;
+    assert_eq!(count(&shop.payments, "pending_charges").await?, 0);
+    assert_eq!(shop.provider.books().requests, 1);
+    shop.stop().await
 }
 
 struct Shop {

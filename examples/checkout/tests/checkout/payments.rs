@@ -31,7 +31,7 @@ async fn a_retry_after_a_rollback_charges_once(pool: PgPool) -> Result {
     test.deliver(ORDER_PLACED, "order-1", &order("visa")).await?;
 
     assert_eq!(provider.books().requests, 2);
-    assert_eq!(provider.books().by_key.len(), 1);
+    assert_eq!(provider.books().executed.len(), 1);
     assert_eq!(test.enqueued(PAYMENT_CAPTURED).await?.len(), 1);
     Ok(())
 }
@@ -47,11 +47,34 @@ async fn a_decline_is_an_event(pool: PgPool) -> Result {
 }
 
 #[sqlx::test(migrations = "migrations/payments")]
+async fn a_pending_charge_is_no_event_yet(pool: PgPool) -> Result {
+    let test = payments(pool, FakeProvider::default().api()).await?;
+
+    test.deliver(ORDER_PLACED, "order-1", &order("pending")).await?;
+
+    assert_eq!(test.enqueued_types().await?, [""; 0]);
+    Ok(())
+}
+
+#[sqlx::test(migrations = "migrations/payments")]
+async fn only_a_refusal_counts_as_not_executed(pool: PgPool) -> Result {
+    let provider = FakeProvider::default();
+    let test = payments(pool, provider.api()).await?;
+
+    for (status, is_not_executed) in [(401, true), (429, true), (409, false), (500, false), (503, false)] {
+        provider.books().outage = Some(status.try_into()?);
+        let error = test.deliver(ORDER_PLACED, "order-1", &order("visa")).await.unwrap_err();
+        assert_eq!((error.kind(), error.is_not_executed()), (FailureKind::Deferred, is_not_executed), "{status}");
+    }
+    Ok(())
+}
+
+#[sqlx::test(migrations = "migrations/payments")]
 async fn a_provider_that_hangs_defers_the_order(pool: PgPool) -> Result {
     let test = payments(pool, Router::new().fallback(std::future::pending::<()>)).await?;
 
     let error = test.deliver(ORDER_PLACED, "order-1", &order("visa")).await.unwrap_err();
 
-    assert_eq!(error.kind(), FailureKind::Deferred);
+    assert_eq!((error.kind(), error.is_not_executed()), (FailureKind::Deferred, false));
     Ok(())
 }
