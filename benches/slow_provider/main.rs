@@ -3,7 +3,10 @@
 //! Charges wait in a backlog. Meanwhile ten other events arrive per second, and the application's API runs
 //! ten queries per second on the same pool. The provider is a timer, so that it takes none of the cores.
 //!
-//! With the argument `suspects`, it measures instead how long 128 calls take after two crashes.
+//! With the argument `suspects`, it measures instead how long 128 calls take after two crashes. With `types`, it runs
+//! only the scenarios of [`types`].
+
+mod types;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -79,9 +82,8 @@ impl Shop {
         Ok(())
     }
 
-    fn service(self: &Arc<Self>, pool: &PgPool, form: Form) -> Service {
-        let service = Service::new("shop", pool.clone()).handle_own("order");
-        let functions = Functions::new(Arc::clone(self)).on(NOTED, Self::note);
+    fn register_charge(self: &Arc<Self>, service: Service, form: Form) -> Service {
+        let functions = Functions::new(Arc::clone(self));
         match form {
             Form::Remote { limit } => {
                 service.functions(functions.on_remote(CHARGE, Self::charge, Self::record).concurrency(CHARGE, limit))
@@ -122,45 +124,54 @@ impl Shop {
 fn main() {
     bench_support::run(async {
         let mut report = Report::new("slow_provider");
-        if std::env::args().any(|argument| argument == "suspects") {
+        let is_named = |part| std::env::args().any(|argument| argument == part);
+        if is_named("suspects") {
             return measure_suspects(&mut report).await;
         }
 
-        let deep = quick_or(50_000, 200_000);
-        for (form, backlog) in [
-            (Form::InTransaction, 5_000),
-            (Form::Remote { limit: 128 }, 5_000),
-            (Form::Remote { limit: 128 }, deep),
-            (Form::Remote { limit: 1_000 }, deep),
-        ] {
-            measure(&mut report, form, backlog).await;
+        if !is_named("types") {
+            let deep = quick_or(50_000, 200_000);
+            for (form, backlog) in [
+                (Form::InTransaction, 5_000),
+                (Form::Remote { limit: 128 }, 5_000),
+                (Form::Remote { limit: 128 }, deep),
+                (Form::Remote { limit: 1_000 }, deep),
+            ] {
+                measure(&mut report, form, backlog).await;
+            }
         }
+        types::measure_all(&mut report).await;
 
         report.write();
         require_passing(&report.asked);
     });
 }
 
-async fn with_charges(charges: u64) -> Database {
-    let statements = vec![
-        "CREATE TABLE entries (aggregate_id text)".to_owned(),
+/// A backlog of so many events of each of these types, one type after the other.
+async fn with_backlog(event_types: &[EventType<u64>], per_type: u64) -> Database {
+    let backlogs = event_types.iter().map(|event_type| {
+        let name = event_type.name();
         format!(
             "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
-             SELECT 'order', 'order-' || n, 'Charge', to_jsonb(n) FROM generate_series(1, {charges}) AS n"
-        ),
-    ];
-    Database::load(&Table { name: "charges".to_owned(), deliverable: charges, statements }).await
+             SELECT 'order', '{name}-' || n, '{name}', to_jsonb(n) FROM generate_series(1, {per_type}) AS n"
+        )
+    });
+
+    let statements = std::iter::once("CREATE TABLE entries (aggregate_id text)".to_owned()).chain(backlogs).collect();
+    let deliverable = per_type * event_types.len() as u64;
+    Database::load(&Table { name: "charges".to_owned(), deliverable, statements }).await
 }
 
 /// Runs the service beside the other traffic, until `measurement` ends.
 async fn beside_traffic<T>(
     database: &Database,
-    form: Form,
     shop: &Arc<Shop>,
+    register: impl FnOnce(Service) -> Service,
     measurement: impl Future<Output = T>,
 ) -> T {
     let (pool, producer) = (database.plain_pool(CONNECTIONS).await, database.plain_pool(1).await);
-    let service = shop.service(&pool, form);
+    let other_events = Functions::new(Arc::clone(shop)).on(NOTED, Shop::note);
+    let service = register(Service::new("shop", pool.clone()).handle_own("order").functions(other_events));
     service.migrate().await.unwrap();
 
     let mut running = JoinSet::new();
@@ -179,9 +190,9 @@ async fn beside_traffic<T>(
 }
 
 async fn measure(report: &mut Report, form: Form, backlog: u64) {
-    let (database, shop) = (with_charges(backlog).await, Arc::new(Shop::default()));
+    let (database, shop) = (with_backlog(&[CHARGE], backlog).await, Arc::new(Shop::default()));
     let duration = LATENCY * quick_or(5, 20);
-    let rate = beside_traffic(&database, form, &shop, async {
+    let rate = beside_traffic(&database, &shop, |service| shop.register_charge(service, form), async {
         sleep(WARM_UP).await;
         let before = shop.recorded.load(Relaxed);
         sleep(duration).await;
@@ -210,13 +221,14 @@ async fn measure(report: &mut Report, form: Form, backlog: u64) {
 
 /// The charges have the state that two crashes during their calls leave.
 async fn measure_suspects(report: &mut Report) {
-    let (database, shop) = (with_charges(SUSPECTS.into()).await, Arc::new(Shop::default()));
+    let (database, shop) = (with_backlog(&[CHARGE], SUSPECTS.into()).await, Arc::new(Shop::default()));
     let crashed_twice = "UPDATE outbox SET lease_version = 2, first_tried_at = now(),
         last_error = 'handler failed: the lease expired again without a result (dispatcher crash?)'";
     execute(&mut database.connection().await, crashed_twice).await;
 
     let started = Instant::now();
-    beside_traffic(&database, Form::Remote { limit: SUSPECTS }, &shop, async {
+    let register = |service| shop.register_charge(service, Form::Remote { limit: SUSPECTS });
+    beside_traffic(&database, &shop, register, async {
         while shop.recorded.load(Relaxed) < SUSPECTS.into() {
             sleep(TRAFFIC_INTERVAL).await;
         }
