@@ -15,12 +15,12 @@ class Shop {
 
     @Bean
     FlywayMigration outboxMigration() {
-        return FlywayMigration.outbox("2", "public", 53);
+        return FlywayMigration.outbox("2", "public", 54);
     }
 
     @Bean
     FlywayMigration inboxMigration() {
-        return FlywayMigration.inbox("3", "inbox", 53);
+        return FlywayMigration.inbox("3", "inbox", 54);
     }
 
     @Bean
