@@ -88,7 +88,7 @@ async fn carry_out(
     if !args.yes {
         let listed = first_lines(&waits, wait_line).join("\n");
         let question = format!(
-            "this ends the wait of {}:\n{listed}\n{EARLIER_LOSSES}, so first run `outbox reconcile --repair`. {CONSEQUENCE}",
+            "this ends the wait of {}:\n{listed}\n{EARLIER_LOSSES}, so repair the inbox first. {CONSEQUENCE}",
             aggregates(waits.len())
         );
         confirm(&question, waits.len(), "changed")?;
