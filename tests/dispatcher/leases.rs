@@ -191,7 +191,7 @@ async fn a_deferred_message_waits_and_keeps_its_attempts() {
         .fetch_one(store.pool())
         .await
         .unwrap();
-    assert!((3590.0..=3600.0).contains(&wait), "{wait}");
+    assert!((3590.0..=4320.0).contains(&wait), "an hour and up to a fifth of jitter, but {wait}");
     assert_eq!(internals::claim(&store, &request("w", 10)).await.unwrap().messages, [], "not due yet");
 }
 
