@@ -257,7 +257,8 @@ CREATE TABLE outbox_call (
     lease_version bigint NOT NULL,
     is_key_expired boolean NOT NULL DEFAULT false,
     answered_at timestamp with time zone,
-    result text
+    result text,
+    is_supplied boolean NOT NULL DEFAULT false
 );
 
 --- constraint outbox_call_pkey on outbox_call
@@ -2691,19 +2692,23 @@ BEGIN
         PERFORM outbox_note_tries(seen.id, true);
         SELECT * INTO STRICT was FROM outbox_call AS c WHERE c.message_id = seen.id;
 
+        IF decision IN ('not-executed', 'supply-result') AND was.answered_at IS NOT NULL AND NOT was.is_supplied THEN
+            RAISE EXCEPTION 'the call of message % has returned its result: retry it without further options', seen.id
+                USING ERRCODE = 'object_not_in_prerequisite_state';
+        END IF;
+
         CASE decision
         WHEN 'not-executed' THEN
-            IF was.answered_at IS NOT NULL THEN
-                RAISE EXCEPTION 'the call of message % has succeeded: retry it without --not-executed', seen.id
-                    USING ERRCODE = 'object_not_in_prerequisite_state';
-            END IF;
-            UPDATE outbox_call AS c SET called_at = NULL, is_key_expired = false WHERE c.message_id = seen.id;
+            UPDATE outbox_call AS c
+            SET called_at = NULL, is_key_expired = false, result = NULL, answered_at = NULL, is_supplied = false
+            WHERE c.message_id = seen.id;
         WHEN 'supply-result' THEN
-            UPDATE outbox_call AS c SET result = answer, answered_at = now(), is_key_expired = false
+            UPDATE outbox_call AS c SET result = answer, answered_at = now(), is_supplied = true, is_key_expired = false
             WHERE c.message_id = seen.id;
         WHEN 'discard-result' THEN
             CONTINUE WHEN was.answered_at IS NULL;
-            UPDATE outbox_call AS c SET called_at = least(c.called_at, c.answered_at), result = NULL, answered_at = NULL
+            UPDATE outbox_call AS c
+            SET called_at = least(c.called_at, c.answered_at), result = NULL, answered_at = NULL, is_supplied = false
             WHERE c.message_id = seen.id;
         WHEN 'keep-result' THEN
             CONTINUE WHEN was.answered_at IS NULL;

@@ -10,6 +10,7 @@ CREATE TABLE outbox_call (
     is_key_expired boolean NOT NULL DEFAULT false,
     answered_at timestamptz,
     result text,
+    is_supplied boolean NOT NULL DEFAULT false,
     CONSTRAINT outbox_call_result_has_time CHECK ((result IS NULL) = (answered_at IS NULL))
 );
 COMMENT ON TABLE outbox_call IS
@@ -18,6 +19,8 @@ COMMENT ON COLUMN outbox_call.called_at IS
     'When the first call began that may have reached the provider. NULL if none of the noted tries can have';
 COMMENT ON COLUMN outbox_call.noted_tries IS
     'How many failed tries called_at accounts for. Any further one may have called, and began after noted_at';
+COMMENT ON COLUMN outbox_call.is_supplied IS
+    'An operator has supplied the result, and so may correct it. One that a call has returned is never overwritten';
 COMMENT ON COLUMN outbox_call.lease_version IS
     'The last lease whose holder has read this row';
 
@@ -69,7 +72,8 @@ BEGIN
           AND acl.grantee NOT IN (0, c.relowner)
     LOOP
         EXECUTE format('GRANT SELECT ON outbox_remote_type, outbox_restore TO %s', reader);
-        EXECUTE format('GRANT SELECT (message_id, called_at, is_key_expired, answered_at) ON outbox_call TO %s', reader);
+        EXECUTE format('GRANT SELECT (message_id, called_at, is_key_expired, answered_at, is_supplied) '
+                       'ON outbox_call TO %s', reader);
     END LOOP;
 
     -- A result is for those who may read a replaced payload.
@@ -376,19 +380,23 @@ BEGIN
         PERFORM outbox_note_tries(seen.id, true);
         SELECT * INTO STRICT was FROM outbox_call AS c WHERE c.message_id = seen.id;
 
+        IF decision IN ('not-executed', 'supply-result') AND was.answered_at IS NOT NULL AND NOT was.is_supplied THEN
+            RAISE EXCEPTION 'the call of message % has returned its result: retry it without further options', seen.id
+                USING ERRCODE = 'object_not_in_prerequisite_state';
+        END IF;
+
         CASE decision
         WHEN 'not-executed' THEN
-            IF was.answered_at IS NOT NULL THEN
-                RAISE EXCEPTION 'the call of message % has succeeded: retry it without --not-executed', seen.id
-                    USING ERRCODE = 'object_not_in_prerequisite_state';
-            END IF;
-            UPDATE outbox_call AS c SET called_at = NULL, is_key_expired = false WHERE c.message_id = seen.id;
+            UPDATE outbox_call AS c
+            SET called_at = NULL, is_key_expired = false, result = NULL, answered_at = NULL, is_supplied = false
+            WHERE c.message_id = seen.id;
         WHEN 'supply-result' THEN
-            UPDATE outbox_call AS c SET result = answer, answered_at = now(), is_key_expired = false
+            UPDATE outbox_call AS c SET result = answer, answered_at = now(), is_supplied = true, is_key_expired = false
             WHERE c.message_id = seen.id;
         WHEN 'discard-result' THEN
             CONTINUE WHEN was.answered_at IS NULL;
-            UPDATE outbox_call AS c SET called_at = least(c.called_at, c.answered_at), result = NULL, answered_at = NULL
+            UPDATE outbox_call AS c
+            SET called_at = least(c.called_at, c.answered_at), result = NULL, answered_at = NULL, is_supplied = false
             WHERE c.message_id = seen.id;
         WHEN 'keep-result' THEN
             CONTINUE WHEN was.answered_at IS NULL;

@@ -10,6 +10,11 @@ pub(crate) fn sentence(call: CallState) -> String {
             "the call to the provider has succeeded at {}, so a retry runs only the second step",
             precise_time(answered_at)
         ),
+        CallState::Supplied { supplied_at } => format!(
+            "an operator has supplied the call's result at {}, so a retry runs only the second step. If the \
+             function cannot read that result, supply it again",
+            precise_time(supplied_at)
+        ),
         CallState::KeyExpired { called_at } => {
             format!("the provider may have executed a call since {}, and forgotten its key", precise_time(called_at))
         }

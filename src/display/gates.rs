@@ -77,6 +77,14 @@ fn steps_to_decide(id: MessageId, kinds: &[GateKind], shows_payload: bool) -> St
     } else {
         format!("look at its contents with `outbox show row:{id} --payload`\n")
     };
+    if kinds.contains(&GateKind::KeyExpired) {
+        return format!(
+            "{look}if the provider has executed it, write the call's return value as JSON into a file, and add \
+             --result-file=PATH and --reason to a retry of row:{id}\nif it has not, preview \
+             `outbox retry row:{id} --not-executed --reason=checked --dry-run`, and then repeat that without --dry-run"
+        );
+    }
+
     let retry = if kinds.contains(&GateKind::InvalidContent) {
         String::new()
     } else if kinds.contains(&GateKind::RefusedButRecorded) {

@@ -17,13 +17,15 @@ const PAGE: usize = 1_000;
 pub(crate) enum CallState {
     /// Its result is stored, so a retry runs only the second step.
     Succeeded { answered_at: DateTime<Utc> },
+    /// The same, with a result that an operator has supplied.
+    Supplied { supplied_at: DateTime<Utc> },
     /// The provider may have executed it, and may have forgotten its idempotency key.
     KeyExpired { called_at: DateTime<Utc> },
 }
 
 impl CallState {
     pub(crate) const fn has_succeeded(self) -> bool {
-        matches!(self, Self::Succeeded { .. })
+        matches!(self, Self::Succeeded { .. } | Self::Supplied { .. })
     }
 }
 
@@ -33,9 +35,13 @@ pub(crate) async fn of(store: &Store, ids: &[MessageId]) -> Result<BTreeMap<Mess
     for ids in ids.chunks(PAGE) {
         let query = sqlx::query_file!("src/inspect/sql/calls.sql", ids);
         for row in query.fetch_all(store.executor()).await.map_err(failed("read the messages' calls"))? {
-            let succeeded = row.answered_at.map(|answered_at| CallState::Succeeded { answered_at });
-            let state = succeeded.or(row.called_at.map(|called_at| CallState::KeyExpired { called_at }));
-            calls.extend(state.map(|state| (row.id, state)));
+            let state = match (row.answered_at, row.called_at) {
+                (Some(supplied_at), _) if row.is_supplied => CallState::Supplied { supplied_at },
+                (Some(answered_at), _) => CallState::Succeeded { answered_at },
+                (None, Some(called_at)) => CallState::KeyExpired { called_at },
+                (None, None) => continue,
+            };
+            calls.insert(row.id, state);
         }
     }
     Ok(calls)

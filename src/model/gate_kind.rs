@@ -61,8 +61,8 @@ const KEY_EXPIRED: Guidance = Guidance {
               Another call could be executed a second time.",
     check: "Look the charge up at the provider, by your own id. If it was executed, retry the message with \
             `--result-file`, so that only the second step runs. If it was not, retry it with `--not-executed`.",
-    retry: "A retry needs `--result-file` or `--not-executed`. The latter calls the provider again, so the call is \
-            executed twice if that confirmation is wrong.",
+    retry: "With `--not-executed`, a retry calls the provider again, so the call is executed twice if that \
+            confirmation is wrong. With `--result-file`, the second step records whatever you supply.",
     replace: "A replacement needs `--not-executed`, and calls the provider again, so the call is executed twice if \
               that confirmation is wrong.",
     skip: "A skip records nothing, so your data lacks the call if the provider has executed it.",

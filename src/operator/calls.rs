@@ -13,10 +13,14 @@ const KEY_EXPIRED: &str = "the provider may have executed its call, and forgotte
                            there. If it was executed, retry it with --result-file, and otherwise add --not-executed";
 
 const UNDECIDED_RESULT: &str = "its call to the provider has succeeded. Add --keep-result to run only the second step \
-                                with that result, or --discard-result to call the provider again";
+                                with that result, or --discard-result to delete the result and call again, which can \
+                                charge twice";
 
 const EXECUTED: &str = "its call to the provider has succeeded, so --not-executed is wrong. Retry it without that \
                         option, which runs only the second step";
+
+const ANSWERED: &str = "its call to the provider has succeeded, and --result-file would overwrite the provider's own \
+                        result. Retry it without that option, which runs only the second step";
 
 const NO_CALL: &str = "its event type calls no provider, so leave out --not-executed and --result-file";
 
@@ -26,11 +30,12 @@ const NO_CALL: &str = "its event type calls no provider, so leave out --not-exec
 pub enum CallDecision<'a> {
     /// The provider has executed none of its calls. The lifetime of its idempotency key starts anew.
     NotExecuted,
-    /// The provider has executed it, with this result as JSON. Only the second step runs.
+    /// The provider has executed it, with this result as JSON. Only the second step runs. It cannot overwrite a
+    /// result that the call has returned.
     SupplyResult(&'a str),
     /// The second step gets the stored result, beside the new contents.
     KeepResult,
-    /// The stored result is deleted, so the provider is called again. The key's lifetime keeps running.
+    /// The stored result is deleted, so the provider is called again, unless the key has expired meanwhile.
     DiscardResult,
 }
 
@@ -100,7 +105,10 @@ pub(super) async fn refusals(
     let reason = |call| match (call, decision) {
         (CallState::KeyExpired { .. }, _) if !says_whether_executed => Some(KEY_EXPIRED),
         (CallState::Succeeded { .. }, Some(CallDecision::NotExecuted)) => Some(EXECUTED),
-        (CallState::Succeeded { .. }, None) if resolution != Answer::Retry => Some(UNDECIDED_RESULT),
+        (CallState::Succeeded { .. }, Some(CallDecision::SupplyResult(_))) => Some(ANSWERED),
+        (CallState::Succeeded { .. } | CallState::Supplied { .. }, None) if resolution != Answer::Retry => {
+            Some(UNDECIDED_RESULT)
+        }
         _ => None,
     };
     let calls = calls::of(store, ids).await?;

@@ -230,7 +230,7 @@ fn stuck(totals: &Totals, link: &Link) -> impl Iterator<Item = (Topic, String)> 
     let late = format!("stored as gates behind a later message: {list}");
     let gated = format!(
         "stored as gates: {list}. A ChangedReplay differs from what the same cause enqueued before the restore, \
-         so applying it can book the same thing twice"
+         so applying it can book the same thing twice. A KeyExpired may have been executed by its provider"
     );
     let unapplied = format!(
         "done, but the handler's response and its record disagree: run {} for the remedy",

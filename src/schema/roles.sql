@@ -134,7 +134,7 @@ GRANT SELECT ON outbox_absent, outbox_wait, outbox_reading TO outbox_dispatcher,
 
 -- Calls to a provider. A result is for those who may read payloads.
 GRANT SELECT ON outbox_remote_type, outbox_restore TO outbox_dispatcher, outbox_operator, outbox_reader;
-GRANT SELECT (message_id, called_at, is_key_expired, answered_at) ON outbox_call
+GRANT SELECT (message_id, called_at, is_key_expired, answered_at, is_supplied) ON outbox_call
     TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT SELECT (result) ON outbox_call TO outbox_operator;
 

@@ -157,6 +157,10 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     outbox_adopt_forwarded.recorded_at
     outbox_applied_last.aggregate_id
     outbox_applied_last.message_id
+    outbox_call.noted_at
+    outbox_call.noted_tries
+    outbox_call.lease_version
+    outbox_call.result
     outbox_migrations.description
     outbox_migrations.installed_on
     outbox_migrations.checksum

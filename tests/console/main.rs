@@ -5,6 +5,7 @@ mod audit;
 mod behind;
 mod blocked;
 mod bulk;
+mod calls;
 mod chain;
 mod commands;
 mod connections;

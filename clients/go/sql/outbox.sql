@@ -163,7 +163,7 @@ BEGIN
         (51, 'public functions', '5a56c3f7d2e38023f339ca1bcf0f52787fc8aceff3ede2482ff39d6165be3e5f38c2353a408e3a044f8798745b7a3bdb'),
         (52, 'reorder', '328a978c275ec8191f9e823bb0d0bc177ee6b5bfff78ff4a1ddec42dc67cfb681da3c407ab53826d8925cc66d4a3d204'),
         (53, 'predecessors', 'f5cc3eb5cac42ec5de530edd784846b19dd2aa7422ed38f53f0b6bc3c9a2a4621afdb028f67b75e4a052491d088baaa1'),
-        (54, 'calls', 'a29affdafbcf119fb3271d2cf6eabc9ea0899eef2dd4451c920820ae8bd718cf9027c9c095a79eca43fe59722f3d55d8')
+        (54, 'calls', 'd038f75bbacc9aa3b5493dabace44de38cc300f279a381e78e5fddd6a9003c8e90cba3d1505511d024a9a4edf311609a')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -15742,7 +15742,7 @@ END
 $$;
 $outbox_sql$),
 
-(54, 'calls', 'a29affdafbcf119fb3271d2cf6eabc9ea0899eef2dd4451c920820ae8bd718cf9027c9c095a79eca43fe59722f3d55d8',
+(54, 'calls', 'd038f75bbacc9aa3b5493dabace44de38cc300f279a381e78e5fddd6a9003c8e90cba3d1505511d024a9a4edf311609a',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 54;',
 $outbox_sql$-- Keeps the result of a call to a provider, and the time since which the provider may know its idempotency key.
 -- It rewrites no table.
@@ -15756,6 +15756,7 @@ CREATE TABLE outbox_call (
     is_key_expired boolean NOT NULL DEFAULT false,
     answered_at timestamptz,
     result text,
+    is_supplied boolean NOT NULL DEFAULT false,
     CONSTRAINT outbox_call_result_has_time CHECK ((result IS NULL) = (answered_at IS NULL))
 );
 COMMENT ON TABLE outbox_call IS
@@ -15764,6 +15765,8 @@ COMMENT ON COLUMN outbox_call.called_at IS
     'When the first call began that may have reached the provider. NULL if none of the noted tries can have';
 COMMENT ON COLUMN outbox_call.noted_tries IS
     'How many failed tries called_at accounts for. Any further one may have called, and began after noted_at';
+COMMENT ON COLUMN outbox_call.is_supplied IS
+    'An operator has supplied the result, and so may correct it. One that a call has returned is never overwritten';
 COMMENT ON COLUMN outbox_call.lease_version IS
     'The last lease whose holder has read this row';
 
@@ -15815,7 +15818,8 @@ BEGIN
           AND acl.grantee NOT IN (0, c.relowner)
     LOOP
         EXECUTE format('GRANT SELECT ON outbox_remote_type, outbox_restore TO %s', reader);
-        EXECUTE format('GRANT SELECT (message_id, called_at, is_key_expired, answered_at) ON outbox_call TO %s', reader);
+        EXECUTE format('GRANT SELECT (message_id, called_at, is_key_expired, answered_at, is_supplied) '
+                       'ON outbox_call TO %s', reader);
     END LOOP;
 
     -- A result is for those who may read a replaced payload.
@@ -16122,19 +16126,23 @@ BEGIN
         PERFORM outbox_note_tries(seen.id, true);
         SELECT * INTO STRICT was FROM outbox_call AS c WHERE c.message_id = seen.id;
 
+        IF decision IN ('not-executed', 'supply-result') AND was.answered_at IS NOT NULL AND NOT was.is_supplied THEN
+            RAISE EXCEPTION 'the call of message % has returned its result: retry it without further options', seen.id
+                USING ERRCODE = 'object_not_in_prerequisite_state';
+        END IF;
+
         CASE decision
         WHEN 'not-executed' THEN
-            IF was.answered_at IS NOT NULL THEN
-                RAISE EXCEPTION 'the call of message % has succeeded: retry it without --not-executed', seen.id
-                    USING ERRCODE = 'object_not_in_prerequisite_state';
-            END IF;
-            UPDATE outbox_call AS c SET called_at = NULL, is_key_expired = false WHERE c.message_id = seen.id;
+            UPDATE outbox_call AS c
+            SET called_at = NULL, is_key_expired = false, result = NULL, answered_at = NULL, is_supplied = false
+            WHERE c.message_id = seen.id;
         WHEN 'supply-result' THEN
-            UPDATE outbox_call AS c SET result = answer, answered_at = now(), is_key_expired = false
+            UPDATE outbox_call AS c SET result = answer, answered_at = now(), is_supplied = true, is_key_expired = false
             WHERE c.message_id = seen.id;
         WHEN 'discard-result' THEN
             CONTINUE WHEN was.answered_at IS NULL;
-            UPDATE outbox_call AS c SET called_at = least(c.called_at, c.answered_at), result = NULL, answered_at = NULL
+            UPDATE outbox_call AS c
+            SET called_at = least(c.called_at, c.answered_at), result = NULL, answered_at = NULL, is_supplied = false
             WHERE c.message_id = seen.id;
         WHEN 'keep-result' THEN
             CONTINUE WHEN was.answered_at IS NULL;

@@ -57,6 +57,7 @@ pub(crate) struct ReplaceArgs {
     #[arg(long, group = "call")]
     keep_result: bool,
     /// If its call to a provider has succeeded: delete the stored result, and call the provider again
+    /// unless the idempotency key has expired
     #[arg(long, group = "call")]
     discard_result: bool,
     #[command(flatten)]

@@ -185,11 +185,10 @@ async fn show(
     let wait = wait.filter(|wait| wait.holds_back(id) && row.done_at.is_none());
 
     let call = calls::of(&store, &[id]).await?.remove(&id);
-    let call_result = if args.payload { calls::result(&store, id).await? } else { None };
-
     let contents = if args.payload { inspect::contents(&store, id).await? } else { None };
     let replaced = if args.payload { operator::replaced_contents(&store, id).await? } else { Vec::new() };
     let original = if args.payload { inspect::original(&store, id).await? } else { None };
+    let call_result = if args.payload { calls::result(&store, id).await? } else { None };
 
     let headers = json(contents.as_ref().map(|contents| &contents.headers))?;
     let payload = json(contents.as_ref().map(|contents| &contents.payload))?;

@@ -251,7 +251,7 @@ async fn obstacles(live: &Live, row: &Row) -> Result<Markup, Failure> {
 
     Ok(html! {
         (wait_notice(live, wait.as_slice(), 1))
-        @if let Some(call) = call { (notice(Tone::Warning, &html! { "Note that " (display::calls::sentence(call)) "." })) }
+        @if let Some(call) = call { (notice(Tone::Warning, &html! { "Note that " (display::calls::sentence(call)) "." @if call.has_succeeded() { " A skip leaves that call out of your data." } })) }
         @if is_unserved { (notice(Tone::Bad, &html! { "No dispatcher is running." })) }
         @if let Some(gate) = gate {
             (notice(Tone::Bad, &html! { "Its aggregate is blocked at the later message " (link::message(&live.name, gate.id)) "." }))

@@ -121,6 +121,8 @@ impl Outcome {
 pub(crate) struct Form {
     action: String,
     reason: String,
+    /// What a call has returned, as JSON.
+    result: String,
     copy: bool,
 }
 
@@ -139,6 +141,9 @@ pub(super) fn forms(
         html! {
             form.stack method="post" action=(seen.href("/message/resolve")) aria-label=(label) {
                 input type="hidden" name="action" value=(action);
+                @if action == "supply-result" {
+                    label.wide { span { "The call's return value, as JSON" } textarea name="result" rows="4" spellcheck="false" required {} }
+                }
                 (reason(""))
                 (buttons(label, class))
             }
@@ -203,6 +208,9 @@ fn decision(kind: GateKind, form: impl Fn(&str, &str, &str) -> Markup) -> Markup
     html! {
         p { strong { (guidance.code) ": " } (prose(guidance.meaning)) }
         p { (prose(guidance.check)) }
+        @if kind == GateKind::KeyExpired {
+            details { summary { "The provider has executed it" } (form("supply-result", "Record the result", class)) }
+        }
         details { summary { (summary) } p { (prose(guidance.retry)) } (retry) }
         @if kind == GateKind::LateArrival {
             details {
@@ -232,6 +240,12 @@ pub(crate) async fn submit(
             let command = Command::for_message(&live, "retry", seen.id).flag("apply-again", true);
             return Ok(command.reason(&form.reason).into_response());
         }
+        "supply-result" if form.copy => {
+            let command = Command::for_message(&live, "retry", seen.id).option("result-file", "result.json");
+            return Ok(command.reason(&form.reason).into_response());
+        }
+        "supply-result" => Action::retry(&user.name, Some(extract::reason(&form.reason)?))
+            .deciding(CallDecision::SupplyResult(&form.result))?,
         "not-executed" if form.copy => {
             let command = Command::for_message(&live, "retry", seen.id).flag("not-executed", true);
             return Ok(command.reason(&form.reason).into_response());

@@ -197,6 +197,19 @@ async fn a_supplied_result_runs_only_the_second_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_supplied_result_that_the_function_cannot_read_can_be_supplied_again() {
+    let app = App::new().await;
+    let (_, running, id) = expired_gate(&app).await;
+    assert_has(&supply(&app, &id.to_string(), "7"), "exit 0");
+    has_failed(&app, "public", 4).await;
+    assert_has(&app.run(&format!("show {id}")).stdout, "supply it again");
+
+    assert_has(&supply(&app, &id.to_string(), r#""txn-found""#), "exit 0");
+    has_entries(&app, &["10 as txn-found"]).await;
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_supplied_result_must_be_json_and_for_one_message() {
     let app = App::new().await;
     let (_, running, id) = expired_gate(&app).await;

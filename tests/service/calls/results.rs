@@ -164,6 +164,18 @@ async fn a_call_that_has_succeeded_cannot_be_declared_as_not_executed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_supplied_result_cannot_overwrite_that_of_the_provider() {
+    let app = App::new().await;
+    let (_, running, id) = answered_gate(&app).await;
+    running.stop().await;
+
+    let program = program::Outbox::on(&app.database).stdin(r#""declined""#);
+    let refused = program.run(&["retry", &id.to_string(), "--result-file=-", "--reason=test"]);
+    assert_has(&refused.stderr, "would overwrite the provider's own result");
+    assert_eq!(app.texts("SELECT result FROM outbox_call").await, [r#""txn-1""#]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_function_without_a_call_never_runs_an_event_that_has_a_result() {
     let app = App::new().await;
     let (_, running, id) = answered_gate(&app).await;
