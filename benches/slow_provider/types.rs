@@ -59,7 +59,7 @@ impl Provider {
     /// It waits while another session has locked the row of `balance`.
     async fn record(&self, event: Event<u64>, (): (), tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
         sqlx::query("SELECT FROM balance FOR SHARE").execute(&mut **tx).await?;
-        *self.recorded.lock().unwrap().entry(event.name.to_string()).or_default() += 1;
+        *self.recorded.lock().unwrap().entry(event.name).or_default() += 1;
         Ok(())
     }
 
@@ -142,7 +142,8 @@ async fn measure_eleventh_type(report: &mut Report) {
 
     let eleventh = Functions::new(Arc::clone(&shop)).on_remote(RARE, quick_call, note);
     let register = |service| provider.register(service, &event_types, 4).functions(eleventh);
-    beside_traffic(&database, &shop, register, enqueue_for_a_while(&shop, &producer, RARE, Duration::ZERO)).await;
+    let enqueueing = Box::pin(enqueue_for_a_while(&shop, &producer, RARE, Duration::ZERO));
+    beside_traffic(&database, &shop, register, enqueueing).await;
     report_waits(report, "ten types with backlogs, and an eleventh", &shop);
 }
 
@@ -180,7 +181,8 @@ async fn measure_late_commits(report: &mut Report) {
     let producer = database.plain_pool(1).await;
 
     let register = |service| shop.register_charge(service, Form::Remote { limit: 128 });
-    beside_traffic(&database, &shop, register, enqueue_for_a_while(&shop, &producer, NOTED, SECOND / 2)).await;
+    let enqueueing = Box::pin(enqueue_for_a_while(&shop, &producer, NOTED, SECOND / 2));
+    beside_traffic(&database, &shop, register, enqueueing).await;
     report_waits(report, &format!("commits after 0.5 s, {} waiting", count(backlog)), &shop);
 }
 

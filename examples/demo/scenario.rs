@@ -45,8 +45,8 @@ pub(crate) async fn run(
     ledger.listen("ledger").await?;
     let lock = crashes::lock_account(&pool).await?;
 
-    let logs = std::env::temp_dir().join(&run);
-    std::fs::create_dir(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
+    let log_folder = std::env::temp_dir().join(&run);
+    std::fs::create_dir(&log_folder).with_context(|| format!("cannot create {}", log_folder.display()))?;
     let targets = prometheus.as_ref().map(Prometheus::scrape).transpose()?.unwrap_or_default();
     if let Some(prometheus) = &prometheus {
         board.say(&format!("Prometheus: {}", prometheus.url));
@@ -54,9 +54,9 @@ pub(crate) async fn run(
 
     let relays = Relays::start(&queue.endpoint, DISPATCHERS).await?;
     let scraper = Scraper::default();
-    let dispatchers = Fleet::dispatchers(&outbox, &queue, &relays, &logs, &targets.outbox).await?;
-    let consumers = Fleet::consumers(&inbox, &queue, &logs, &targets.inbox).await?;
-    board.say(&format!("three dispatchers and two consumers run; their logs are in {}", logs.display()));
+    let dispatchers = Fleet::dispatchers(&outbox, &queue, &relays, &log_folder, &targets.outbox).await?;
+    let consumers = Fleet::consumers(&inbox, &queue, &log_folder, &targets.inbox).await?;
+    board.say(&format!("three dispatchers and two consumers run; their logs are in {}", log_folder.display()));
 
     let course = async {
         let ((), skipped, (retried, loss), (pause, dispatcher_kill), consumer_kill) = tokio::try_join!(
@@ -107,7 +107,7 @@ pub(crate) async fn run(
     let incidents = Incidents { outbox: sending, inbox: receiving, loss, pause };
     let report = Report::new(&board, count, ledger, incidents, peaks, prometheus.map(|it| it.url));
     if report.problems.is_empty() {
-        std::fs::remove_dir_all(&logs).with_context(|| format!("cannot remove {}", logs.display()))?;
+        std::fs::remove_dir_all(&log_folder).with_context(|| format!("cannot remove {}", log_folder.display()))?;
     }
     Ok(report)
 }

@@ -271,16 +271,20 @@ impl Fault {
     /// Returns `Some` if the effect was seen. Either way, everything is running again.
     async fn inject(self, system: &System, outage: Duration) -> Option<()> {
         match self {
-            Self::Careless(mistake) => return mislead(system, mistake).await,
-            Self::Storing(fault) => return fault.inject(system, outage).await,
-            Self::Mirror(fault) => return fault.inject(system, outage).await,
-            Self::Kafka(fault) => return fault.inject(system, outage).await,
-            Self::Dispatcher(fault) => return fault.inject(system).await,
-            Self::Replica(fault) => return fault.inject(system, outage).await,
-            Self::Call(fault) => return fault.inject(system, outage).await,
-            Self::Loss(fault) => return fault.inject(system, outage).await,
-            _ => {}
+            Self::Careless(mistake) => mislead(system, mistake).await,
+            Self::Storing(fault) => fault.inject(system, outage).await,
+            Self::Mirror(fault) => fault.inject(system, outage).await,
+            Self::Kafka(fault) => fault.inject(system, outage).await,
+            Self::Dispatcher(fault) => fault.inject(system).await,
+            Self::Replica(fault) => fault.inject(system, outage).await,
+            Self::Call(fault) => fault.inject(system, outage).await,
+            Self::Loss(fault) => fault.inject(system, outage).await,
+            _ => self.inject_at_caught_message(system, outage).await,
         }
+    }
+
+    /// For a fault that strikes when a message reaches its point.
+    async fn inject_at_caught_message(self, system: &System, outage: Duration) -> Option<()> {
         let tap = &system.tap;
         let takes_responses = matches!(
             self,

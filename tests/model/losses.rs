@@ -56,7 +56,7 @@ impl Promise {
             }
         };
         index.map(|index| {
-            format!("with {:?} discarded:\n{}", Vec::from_iter(system.discarded.each()), graph.trace(index))
+            format!("with {:?} discarded:\n{}", system.discarded.each().collect::<Vec<_>>(), graph.trace(index))
         })
     }
 }

@@ -95,7 +95,7 @@ impl Pipeline {
         for (order, event) in self.consumer.entries().await.iter().map(|entry| order_and_event(entry)) {
             applied[order].push(event);
         }
-        assert_eq!(applied, counts.map(|count| Vec::from_iter(1..=count)));
+        assert_eq!(applied, counts.map(|count| (1..=count).collect::<Vec<_>>()));
     }
 
     async fn assert_all_wait_after(&self, counts: [usize; ORDERS]) {

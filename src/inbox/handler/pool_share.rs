@@ -57,7 +57,7 @@ mod tests {
     /// How many connections each type gets, if one after the other takes all that it can.
     fn taken_in_turn(pool_size: u32, types: usize) -> Vec<usize> {
         let shares = PoolShare::divide(pool_size, types);
-        let take_all = |share: &PoolShare| Vec::from_iter(std::iter::from_fn(|| share.acquire().now_or_never()?));
+        let take_all = |share: &PoolShare| std::iter::from_fn(|| share.acquire().now_or_never()?).collect::<Vec<_>>();
         let places: Vec<_> = shares.iter().map(take_all).collect();
         places.iter().map(Vec::len).collect()
     }
