@@ -34,8 +34,9 @@ use crate::store::{Position, Session, StoreError, failed, statement};
 /// Maximum rows that one seek reads. Other claims wait for it.
 const MAX_SEEK_ROWS: i64 = 20_000;
 
-/// How far a claim looks back. The message of a longer transaction waits for the next rewind.
-const LOOK_BACK: TimeDelta = TimeDelta::seconds(5);
+/// How far a claim looks back: the second span applies if the first has more rows than one seek reads. The message of
+/// a longer transaction waits for the next rewind.
+const LOOK_BACKS: [TimeDelta; 2] = [TimeDelta::seconds(5), TimeDelta::seconds(1)];
 
 /// Makes a message of a row, if it has one.
 macro_rules! message {
@@ -504,9 +505,14 @@ impl<'c> ClaimInProgress<'c> {
 
     /// Claims from the first head on that has appeared behind this tail, if there is one. No position moves.
     async fn claim_late_commits(&mut self, tail: Position) -> Result<(), StoreError> {
-        let from = Position::new(tail.at - LOOK_BACK, 0);
-        if let Some(sought) = self.seek(from, true).await?.filter(|it| it.is_wanted && it.before_last < tail) {
-            self.claim(sought.before_last, self.request.look.tail_window, self.room(), self.bytes()).await?;
+        for span in LOOK_BACKS {
+            let Some(sought) = self.seek(Position::new(tail.at - span, 0), true).await? else { break };
+            if sought.is_wanted && sought.before_last < tail {
+                self.claim(sought.before_last, self.request.look.tail_window, self.room(), self.bytes()).await?;
+            }
+            if sought.is_wanted || sought.rows < MAX_SEEK_ROWS {
+                break;
+            }
         }
         Ok(())
     }
