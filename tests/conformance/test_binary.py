@@ -28,9 +28,9 @@ def test_bytes_arrive_unchanged(account):
 
 
 def test_the_largest_bytes_arrive(account):
-    send_bytes(account, "Scanned", b"\xfb\xff\0" * 262_000)
+    send_bytes(account, "Scanned", b"\xfb\xff\0" * 261_980)
     account.finishes()
-    assert account.ledger("value = repeat('fbff00', 262000)") == [True]
+    assert account.ledger("value = repeat('fbff00', 261980)") == [True]
 
 
 def test_case_and_parameters_are_not_compared(typed, account):

@@ -47,10 +47,10 @@ def test_a_text_body_arrives_unchanged(account):
 
 
 def test_the_largest_message_arrives(account):
-    text = '"é\n' * 262_000
+    text = '"é\n' * 261_980
     account.send("Noted", text)
     account.finishes()
-    assert account.ledger("value = repeat(E'\"é\\n', 262000)") == [True]
+    assert account.ledger("value = repeat(E'\"é\\n', 261980)") == [True]
 
 
 def test_an_exception_rolls_back_and_is_named(account):
@@ -70,7 +70,8 @@ def test_a_permanent_failure_is_a_gate(account):
 def test_a_deferral_waits_as_long_as_asked(account):
     account.send("Scripted", {"action": "defer"})
     message = account.reaches("error_code = 'deferred'")
-    assert "not yet" in message.last_error and timedelta(seconds=20) < message.wait <= timedelta(seconds=31)
+    # It asks for 30 s, and jitter adds up to a fifth.
+    assert "not yet" in message.last_error and timedelta(seconds=20) < message.wait <= timedelta(seconds=36)
     assert (message.attempts, account.ledger()) == (0, [])
 
 

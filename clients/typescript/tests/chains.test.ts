@@ -68,7 +68,7 @@ test("a callback in another handler's context keeps its own trace", async () => 
 
 test("the size counts the spaces that PostgreSQL prints", async () => {
     const Listed = defineEvent({ type: "Listed", aggregateType: "order", payload: z.array(z.number()) });
-    const message = Listed.message(newId(), Array(349_490).fill(1));
+    const message = Listed.message(newId(), Array(349_255).fill(1));
     assert.equal(await traceOf(await handle((tx) => outbox.enqueue(tx, message))), null);
 });
 

@@ -22,7 +22,7 @@ const KEY_LIFETIME_SECONDS: &str = "55";
 const ORDERS_PER_PHASE: usize = 30;
 
 #[sqlx::test(migrations = false)]
-#[ignore = "takes six minutes: run `make check-provider`"]
+#[ignore = "takes four minutes: run `make check-provider`"]
 async fn no_order_is_charged_twice(orders_database: PgPool) -> Result {
     let provider = FakeProvider::default();
     provider.books().key_lifetime = DAY;
