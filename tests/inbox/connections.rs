@@ -103,6 +103,8 @@ impl Service {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_backlog_an_idle_service_keeps_a_connection_for_each_part_and_one_to_listen() {
+    // On busy cores, its periodic statements wait for each other, which rightly keeps a second connection.
+    test_support::run_alone();
     let service = Service::new().await;
     let _running = service.start(&[]).await;
     // Not by a route, which would keep a connection for a minute.
