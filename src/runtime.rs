@@ -9,7 +9,7 @@
 //!
 //! Beside the parts, a [`Reconciler`](reconciler::Reconciler) runs for each consumer that has a schedule.
 //!
-//! [`Host`](host::Host) has the released differences between the program and a service.
+//! [`Host`](host::Host) has the differences between the program and a service.
 
 pub(crate) mod checks;
 pub(crate) mod consumers;

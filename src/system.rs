@@ -21,6 +21,7 @@ pub(crate) mod file;
 pub(crate) mod findings;
 pub(crate) mod grants;
 pub(crate) mod installation;
+mod job;
 pub(crate) mod keys;
 pub(crate) mod overlay;
 mod part;

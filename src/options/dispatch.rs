@@ -1,5 +1,7 @@
 //! The options that `run`, `receive` and `check` share, and the [`Setup`] that they describe.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 
 use super::database::DatabaseArgs;
@@ -164,6 +166,7 @@ impl DispatchArgs {
             login,
             database_connections: self.database_connections,
             source: self.source,
+            taken_sources: BTreeMap::new(),
             settings,
             target,
             transports,

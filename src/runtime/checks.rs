@@ -1,5 +1,6 @@
 //! The checks of a part: its settings, its database, and its destinations. They change nothing.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use super::setup::{DeliveryTarget, Inflow, LeftTypes, Setup, To};
 use crate::display::inbox::detect;
 use crate::display::sentence::with_causes;
 use crate::inbox::receiving::{ReceiverError, check_storing};
-use crate::inbox::subscription;
+use crate::inbox::subscription::{self, Subscription};
 use crate::model::check::{Check, State};
 use crate::model::config::DispatcherSettings;
 use crate::registry::agreement::{check_embedded_handler, check_route_conflicts};
@@ -61,6 +62,17 @@ pub(crate) fn problems(checks: &[Check]) -> Vec<String> {
     checks.iter().filter(|check| check.state == State::Problem).map(|check| check.finding.clone()).collect()
 }
 
+/// The refusal of a service that has functions for event types which this list lacks.
+pub(crate) fn unlisted_functions(handled_types: &BTreeSet<String>, list: &Subscription) -> Option<String> {
+    let unlisted: Vec<_> = handled_types.iter().map(String::as_str).filter(|name| !list.takes(name)).collect();
+    let refusal = format!(
+        "the service has functions for {}, but its inbox would discard those events: add each type to `event-type` in \
+         outbox.toml and migrate as the owner, or name all types in `outbox migrate --inbox --event-type NAME`",
+        unlisted.join(", ")
+    );
+    (!unlisted.is_empty()).then_some(refusal)
+}
+
 fn has_no_problem(checks: &[Check]) -> bool {
     checks.iter().all(|check| check.state != State::Problem)
 }
@@ -100,17 +112,11 @@ impl Setup {
             if self.routing().is_some_and(has_window) { config.checks() } else { config.checks_without_window() };
 
         if *min_concurrency > config.concurrency.max(1) {
-            let finding = format!(
-                "--min-concurrency {min_concurrency} exceeds --concurrency {}: lower the first, or raise the second",
-                config.concurrency
-            );
-            checks.push(Check::problem("concurrency", &finding));
+            checks.push(self.host.excessive_min_concurrency(*min_concurrency, config.concurrency));
         }
         checks.extend(self.routing().filter(|_| config.group_batching > 1).map(Routing::check_group_batching));
-
-        // A service's dispatcher itself refuses the settings that cannot work.
-        let checks = checks.into_iter().map(|check| self.host.advisory(check));
-        checks.chain(self.invalid_options.iter().cloned()).collect()
+        checks.extend_from_slice(&self.invalid_options);
+        checks
     }
 
     /// The checks for a role that is not a dispatcher's. `None` if it is one.
@@ -175,11 +181,11 @@ impl Setup {
             checks.extend(handler.unwrap_or_else(|error| Some(problem(HANDLER, &error))));
         }
         if has_no_problem(&checks) {
-            checks.extend(self.check_aggregate_types(&store).await.into_iter().map(|it| self.host.advisory(it)));
+            checks.extend(self.check_aggregate_types(&store).await);
         }
         if has_no_problem(&checks) {
             checks.push(schema::check_identity(&store, self.source.as_deref()).await);
-            checks.extend(self.check_other_dispatchers(&store).await.into_iter().map(|it| self.host.advisory(it)));
+            checks.extend(self.check_other_dispatchers(&store).await);
             checks.extend(self.check_event_types(&store).await);
         }
 
@@ -188,7 +194,7 @@ impl Setup {
             None => schema::source(&store).await,
         };
         match &source {
-            Ok(source) => checks.extend(self.check_source(source).into_iter().map(|it| self.host.advisory(it))),
+            Ok(source) => checks.extend(self.check_source(source)),
             Err(error) if has_no_problem(&checks) => {
                 is_unavailable = true;
                 checks.push(problem("source name", error));
@@ -247,7 +253,7 @@ impl Setup {
 
     /// Checks that the messages which need a record can reach a handler.
     async fn check_handler(&self, store: &Store) -> Result<Option<Check>, StoreError> {
-        let problem = |finding: &str| Ok(Some(self.host.advisory(Check::problem(HANDLER, &finding))));
+        let problem = |finding: &str| Ok(Some(Check::problem(HANDLER, &finding)));
         let required = inbox::required_types(store).await?;
 
         if let Some((name, route)) = self.routing().and_then(|routing| routing.diverted(&required)) {
@@ -286,7 +292,10 @@ impl Setup {
         if names.is_empty() {
             return Vec::new();
         }
-        [vec![inspect::check_routes(store, &names).await], check_route_names(store, &names).await].concat()
+        // A backlog can make this query exceed the login's `statement_timeout`, which must not prevent a start.
+        let routes = inspect::check_routes(store, &names).await;
+        let routes = Check { state: routes.state.min(State::Unknown), ..routes };
+        [vec![routes], check_route_names(store, &names).await].concat()
     }
 
     async fn check_other_dispatchers(&self, store: &Store) -> Vec<Check> {
@@ -301,7 +310,7 @@ impl Setup {
         checks
     }
 
-    /// Warns of functions whose events the inbox discards. One may be deployed before its type on purpose.
+    /// Refuses functions whose events the inbox discards.
     async fn check_event_types(&self, store: &Store) -> Option<Check> {
         const NAME: &str = "event types";
         let part = self.host.service().filter(|part| part.is_inbox)?;
@@ -310,21 +319,12 @@ impl Setup {
             Err(error) => return Some(Check::new(NAME, State::Unknown, error.to_string())),
         };
 
-        let unlisted: Vec<_> = part.handled_types.iter().map(String::as_str).filter(|name| !list.takes(name)).collect();
-        let finding = format!(
-            "the service has functions for {}, but its inbox discards those events: add each type to `event-type` in \
-             outbox.toml and migrate, or name all types in `outbox migrate --inbox --event-type NAME`",
-            unlisted.join(", ")
-        );
-        (!unlisted.is_empty()).then(|| Check::new(NAME, State::Warning, finding))
+        unlisted_functions(&part.handled_types, &list).map(|finding| Check::problem(NAME, &finding))
     }
 
-    #[cfg_attr(
-        not(feature = "webhook"),
-        allow(unused, clippy::unused_self, clippy::vec_init_then_push, reason = "only some transports limit it")
-    )]
+    #[cfg_attr(not(any(feature = "sqs", feature = "webhook")), allow(unused_mut, reason = "only they limit it"))]
     fn check_source(&self, source: &str) -> Vec<Check> {
-        let mut checks = Vec::new();
+        let mut checks = Vec::from_iter(self.taken_sources.get(source).cloned());
         #[cfg(feature = "sqs")]
         checks.push(crate::transport::sqs::SqsPublisher::check_source(source));
         #[cfg(feature = "webhook")]

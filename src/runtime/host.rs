@@ -1,9 +1,8 @@
-//! The released differences between the program and a Rust service.
+//! The differences between the program and a Rust service.
 //!
 //! | | the program | a service |
 //! |---|---|---|
 //! | a database that cannot be used | waits for it | fails |
-//! | an [advisory](Host::advisory) problem | does not start | warns |
 //! | a destination that has never responded | is not ready | stays ready, since that also gates its API |
 //! | a queue that it cannot read | is not ready | stays ready, for the same reason |
 //! | a remedy | names an option | names a method, where a start can fail |
@@ -63,14 +62,6 @@ impl Host {
         }
     }
 
-    /// Marks a check that a service has always been able to start without.
-    pub(super) fn advisory(&self, check: Check) -> Check {
-        match (self, check.state) {
-            (Self::Service(_), State::Problem) => Check { state: State::Warning, ..check },
-            _ => check,
-        }
-    }
-
     /// Logs the checks that did not pass.
     pub(crate) fn warn_of(&self, checks: &[Check]) {
         for Check { name: check, subject, state, finding } in checks.iter().filter(|check| check.state != State::Ok) {
@@ -103,6 +94,16 @@ impl Host {
             "routes",
             &format!("aggregate type `{name}` requires outbox_apply, so it cannot go to {destination}: {remedy}"),
         )
+    }
+
+    pub(super) fn excessive_min_concurrency(&self, min_concurrency: u32, concurrency: u32) -> Check {
+        let [lower, upper] = match self {
+            Self::Program => ["--min-concurrency", "--concurrency"],
+            Self::Service(_) => ["`min_concurrency`", "`concurrency`"],
+        };
+        let finding =
+            format!("{lower} {min_concurrency} exceeds {upper} {concurrency}: lower the first, or raise the second");
+        Check::problem("concurrency", &finding)
     }
 
     /// The warning of such a type that goes nowhere.

@@ -1,5 +1,6 @@
 //! The description of one outbox or inbox that a process runs.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -33,6 +34,8 @@ pub(crate) struct Setup {
     pub(crate) database_connections: u32,
     /// Replaces the stored source.
     pub(crate) source: Option<String>,
+    /// The sources of other outboxes that reach one of its destinations, each with the problem of having it too.
+    pub(crate) taken_sources: BTreeMap<String, Check>,
     pub(crate) settings: DispatcherSettings,
     pub(crate) target: Option<DeliveryTarget>,
     /// Also `None` without routes.
@@ -101,6 +104,7 @@ impl Setup {
             login: Some(login),
             database_connections: CONNECTIONS,
             source: None,
+            taken_sources: BTreeMap::new(),
             settings,
             target: Some(DeliveryTarget::Embedded),
             transports: None,

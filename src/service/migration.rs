@@ -25,7 +25,7 @@ impl Service {
     /// leaves undone as a warning, with the command to run.
     ///
     /// # Errors
-    /// The database is unavailable, or a migration is pending that this login cannot apply.
+    /// The database is unavailable, a migration is pending that this login cannot apply, or the file has a mistake.
     pub async fn migrate(&self) -> Result<(), Error> {
         #[cfg(feature = "config-file")]
         if let Some(section) = self.section() {

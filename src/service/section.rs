@@ -12,6 +12,7 @@ use super::builder::Service;
 use super::error::{Error, ErrorKind};
 use super::outbox::Outbox;
 use crate::display::sentence::safe;
+use crate::inbox::subscription::Subscription;
 use crate::model::backoff::Backoff;
 use crate::model::check::{Check, State};
 use crate::model::config::{DispatcherConfig, DispatcherSettings};
@@ -20,6 +21,7 @@ use crate::model::warning::Warning;
 use crate::options::database::DatabaseArgs;
 use crate::options::routing::{DeclaredRoute, check_routes};
 use crate::options::usage::BadUsage;
+use crate::runtime::checks::unlisted_functions;
 use crate::runtime::reconciler::Reconciler;
 use crate::runtime::setup::{LeftTypes, Setup};
 use crate::store::Login;
@@ -165,12 +167,15 @@ impl<'s> Section<'s> {
         })
     }
 
-    /// Fails if the builder and the file contradict each other.
-    pub(super) fn check(&self, service: &Service) -> Result<(), String> {
+    /// Fails if the file alone proves a mistake of this service.
+    fn check_file(&self) -> Result<(), String> {
         findings::ensure_distinct(self.system).map_err(|error| error.to_string())?;
-        if let Some(problem) = findings::overtaking_routes(self.system).into_iter().next() {
-            return Err(safe(&problem.finding));
-        }
+        findings::ensure_no_problem(self.system).map_err(|error| safe(&error.to_string()))
+    }
+
+    /// Fails if the file has a mistake, or if it and the builder contradict each other.
+    pub(super) fn check(&self, service: &Service) -> Result<(), String> {
+        self.check_file()?;
         if let Some(outbox) = self.outbox() {
             outbox.setting("require-apply-for").map_err(|error| error.to_string())?;
         }
@@ -201,7 +206,7 @@ impl<'s> Section<'s> {
 
         let schemas: Vec<_> = self.own_inboxes().iter().map(|part| part.schema.as_str()).collect();
         match (self.inbox(service), &schemas[..]) {
-            (Some(_), _) => Ok(()),
+            (Some(inbox), _) => check_event_types(service, inbox),
             (None, []) if service.inbox().is_none() => Ok(()),
             (None, []) => Err(format!(
                 "the service has functions for other services' events, but outbox.toml gives it no inbox for them: \
@@ -227,13 +232,13 @@ impl<'s> Section<'s> {
         let routes: Vec<_> = outbox.routes.iter().filter(|route| !is_dev && !needs_program(route)).collect();
         let routed_types = outbox.routes.iter().filter_map(|route| route.aggregate_type.clone()).collect();
 
-        let setup = setup(service, outbox, &routes, false);
+        let setup = setup(self.system, service, outbox, &routes, false);
         Some(setup.map(|setup| Setup { left_types: LeftTypes::Named(routed_types), ..setup }))
     }
 
     pub(super) fn inbox_setup(&self, service: &Service, is_dev: bool) -> Result<Setup, String> {
         let inbox = self.inbox(service).ok_or("outbox.toml lacks the service's inbox: add it")?;
-        Ok(Setup { left_types: LeftTypes::None, ..setup(service, inbox, &[], !is_dev)? })
+        Ok(Setup { left_types: LeftTypes::None, ..setup(self.system, service, inbox, &[], !is_dev)? })
     }
 
     pub(super) fn reconcilers(&self, service: &Service) -> Result<Vec<Reconciler>, String> {
@@ -245,7 +250,7 @@ impl<'s> Section<'s> {
         reconcilers.collect::<Result<_, _>>().map_err(|error| safe(&error.to_string()))
     }
 
-    /// Logs what only the whole file shows, and what the service leaves to the program.
+    /// Logs the warnings that only the whole file shows, and what the service leaves to the program.
     pub(super) async fn warn_of_findings(&self, service: &Service) {
         let mut checks = [findings::of_file(self.system), findings::shared_sources(self.system)].concat();
         if !service.ignored_warnings.contains(&Warning::Reconciliation) {
@@ -294,12 +299,22 @@ impl<'s> Section<'s> {
     }
 }
 
+/// Even while the inbox takes all types, the next `outbox migrate` would give it the file's list.
+fn check_event_types(service: &Service, inbox: &Part) -> Result<(), String> {
+    // A variable that is not set here can have any value.
+    if inbox.setting("event-type").is_err() {
+        return Ok(());
+    }
+    let handled_types = service.functions.event_types(&service.own_types);
+    unlisted_functions(&handled_types, &Subscription::new(inbox.event_types())).map_or(Ok(()), Err)
+}
+
 fn needs_program(route: &DeclaredRoute) -> bool {
     Kind::of(&route.destination).is_some_and(|kind| kind.traits().only_in_program.is_some())
 }
 
 /// What the program would run for this part, if it had only these routes.
-fn setup(service: &Service, part: &Part, routes: &[&DeclaredRoute], receives: bool) -> Result<Setup, String> {
+fn setup(system: &System, service: &Service, part: &Part, routes: &[&DeclaredRoute], receives: bool) -> Result<Setup, String> {
     for DeclaredRoute { destination, .. } in routes {
         if let Some((_, reference)) = destination.split_once("${") {
             let variable = reference.split('}').next().unwrap_or_default();
@@ -325,7 +340,7 @@ fn setup(service: &Service, part: &Part, routes: &[&DeclaredRoute], receives: bo
             settings.entry(key.to_owned()).or_default().values.push(value);
         }
     });
-    let setup = own_part.job().map_err(|error| safe(&error.to_string()))?.setup;
+    let setup = system.job(&own_part).map_err(|error| safe(&error.to_string()))?.setup;
 
     let settings = overridden(setup.settings.clone(), &service.settings);
     let publish_timeout = settings.config.publish_timeout;

@@ -10,8 +10,11 @@ use crate::input::values::{Span, bare, boolean};
 use crate::model::check::{Check, State};
 use crate::model::event_type::unversioned;
 use crate::options::usage::BadUsage;
+use crate::publisher::Destination;
 use crate::reconcile::progress::FULL_INTERVAL;
+use crate::runtime::checks::{Cause, problems};
 use crate::runtime::overtaking::{self, Way};
+use crate::runtime::start::StartupFailed;
 use crate::store::Store;
 use crate::transport::Kind;
 use crate::transport::inbox::{InboxName, members};
@@ -24,17 +27,24 @@ const MAX_TYPES: usize = 20;
 pub(crate) fn of_file(system: &System) -> Vec<Check> {
     let findings = |part: &Part| {
         if part.is_inbox() {
-            [sources(system, part), literal_variables(part)].concat()
+            [sources(system, part), standard_queues(system, part), literal_variables(part)].concat()
         } else {
-            [routes(system, part), listed_required_types(part), schedule(system, part).into_iter().collect()].concat()
+            let others = taken_source(system, part).into_iter().chain(schedule(system, part));
+            [routes(system, part), listed_required_types(part), others.collect()].concat()
         }
     };
     let of_parts = system.selected().into_iter().flat_map(findings);
     of_parts.chain(overtaking_routes(system)).chain(unused_keys::checks(system)).collect()
 }
 
+/// Fails if the file alone proves a mistake of the selected parts.
+pub(crate) fn ensure_no_problem(system: &System) -> Result<(), StartupFailed> {
+    let problems = problems(&of_file(system));
+    if problems.is_empty() { Ok(()) } else { Err(StartupFailed { problems, cause: Cause::Usage }) }
+}
+
 /// A problem for each outbox that reaches one inbox by several ways, if either is selected.
-pub(crate) fn overtaking_routes(system: &System) -> Vec<Check> {
+fn overtaking_routes(system: &System) -> Vec<Check> {
     let problem = |Link { outbox, inbox, destinations, .. }: &Link<'_>| {
         let mut ways = Vec::new();
         for route in &outbox.routes {
@@ -77,6 +87,33 @@ fn sources(system: &System, part: &Part) -> Vec<Check> {
         checks.push(Check::new("sources", State::Warning, finding));
     }
     checks
+}
+
+/// A problem for each outbox whose messages can reach the inbox only through a standard queue. The file does not
+/// say which queue is subscribed to a topic, so one FIFO queue is enough for all topics.
+fn standard_queues(system: &System, part: &Part) -> Vec<Check> {
+    let Some(inbox) = &part.inbox else { return Vec::new() };
+    let is_standard = |queue: &&str| !queue.contains("${") && queue.rsplit('.').next() != Some("fifo");
+
+    let standard_queue = |destination: &str| {
+        let is_topic = Kind::Sns.matches(destination);
+        let may_get_it = |queue: &&str| is_topic || *queue == destination.trim_end_matches('/');
+        let queues: Vec<_> = inbox.queues.iter().map(String::as_str).filter(may_get_it).collect();
+        queues.first().copied().filter(|_| queues.iter().all(is_standard))
+    };
+
+    let problem = |outbox: &Part| {
+        let queue = outbox.destinations().filter(|to| part.reads(outbox, to)).find_map(standard_queue)?;
+        let finding = format!(
+            "{} gets the messages of {} through {}, a standard queue, which does not preserve order: use a FIFO queue, \
+             whose name ends in .fifo",
+            part.name(),
+            outbox.name(),
+            Destination::new(queue).label()
+        );
+        Some(Check::new("order", State::Problem, finding))
+    };
+    system.outboxes().filter_map(problem).collect()
 }
 
 /// An aggregate type may contain a comma, so `require-apply-for` is not split at one.
@@ -151,6 +188,7 @@ fn routes(system: &System, outbox: &Part) -> Vec<Check> {
         let readers = system.readers(outbox, to);
         let service = InboxName::parse(to).ok().map(|inbox| inbox.database.unwrap_or(&outbox.service));
         if readers.is_empty()
+            && !to.contains("${")
             && service.is_some_and(|service| system.parts().iter().any(|part| part.service == service))
         {
             let known: Vec<_> = system.inboxes().map(Part::address).collect();
@@ -175,13 +213,44 @@ fn routes(system: &System, outbox: &Part) -> Vec<Check> {
     checks
 }
 
-/// `run` only logs them, since two outboxes that share no consumer do no harm.
+/// The sources that the file gives to other outboxes which reach a destination or an inbox of this one. Each has the
+/// problem of an outbox that has it too.
+pub(crate) fn taken_sources(system: &System, outbox: &Part) -> BTreeMap<String, Check> {
+    let others = system.outboxes().filter(|other| other.name() != outbox.name() && meet(system, outbox, other));
+    let taken =
+        |other: &Part| Some((configured_source(other)?.to_owned(), shared_source(&other.name(), &outbox.name())));
+    others.filter_map(taken).collect()
+}
+
+fn taken_source(system: &System, outbox: &Part) -> Option<Check> {
+    taken_sources(system, outbox).remove(configured_source(outbox)?)
+}
+
+/// Whether two outboxes send to the same destination, or reach the same inbox by any way.
+fn meet(system: &System, one: &Part, other: &Part) -> bool {
+    let places = |outbox: &Part| {
+        let mut places = BTreeSet::new();
+        for to in outbox.destinations() {
+            places.insert(match InboxName::parse(to) {
+                Ok(InboxName { schema, database }) => format!("{}.{schema}", database.unwrap_or(&outbox.service)),
+                Err(_) => to.trim_end_matches('/').to_owned(),
+            });
+            places.extend(system.readers(outbox, to).into_iter().map(Part::name));
+        }
+        places
+    };
+    !places(one).is_disjoint(&places(other))
+}
+
+/// The outboxes with one source that do not meet in the file. A start only logs them, since they do no harm unless
+/// they share a consumer elsewhere.
 pub(crate) fn shared_sources(system: &System) -> Vec<Check> {
     let mut checks = Vec::new();
     for outbox in system.selected().into_iter().filter(|part| !part.is_inbox()) {
         let Some(source) = configured_source(outbox) else { continue };
         let is_namesake = |other: &&Part| other.name() != outbox.name() && configured_source(other) == Some(source);
-        checks.extend(system.outboxes().find(is_namesake).map(|other| shared_source(&outbox.name(), &other.name())));
+        let apart = system.outboxes().filter(is_namesake).find(|other| !meet(system, outbox, other));
+        checks.extend(apart.map(|other| shared_source(&outbox.name(), &other.name())));
     }
     checks
 }

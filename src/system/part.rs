@@ -168,8 +168,8 @@ impl Part {
         settings::fill(&settings, &self.name())
     }
 
-    /// What `run` or `receive` does with it.
-    pub(crate) fn job(&self) -> Result<Job, BadUsage> {
+    /// What its own settings say of its job. [`System::job`](super::System::job) adds the rest.
+    pub(super) fn job(&self) -> Result<Job, BadUsage> {
         let mut job = if self.has_receiver() {
             self.options::<ReceiveArgs>()?.job(&self.database)?
         } else {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ordered_outbox::service::{Error, Event, EventType, HandlerError, Outbox, Service, Tx};
+use ordered_outbox::service::{Error, ErrorKind, Event, EventType, HandlerError, Outbox, Service, Tx};
 use ordered_outbox::{DispatcherConfig, NewMessage};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 use test_support::program::{self, Ran};
@@ -123,6 +123,13 @@ pub(crate) async fn start(service: Service) -> Started {
     let stop = CancellationToken::new();
     let running = service.run(stop.clone().cancelled_owned());
     Started { task: tokio::spawn(async { running.await.inspect_err(|error| eprintln!("{error}")) }), stop }
+}
+
+/// The error of a start that must fail on a mistake.
+pub(crate) async fn refusal(service: Service) -> String {
+    let error = service.run(tokio::time::sleep(Duration::from_mins(1))).await.expect_err("it has started");
+    assert_eq!(error.kind(), ErrorKind::Configuration, "{error}");
+    error.to_string()
 }
 
 #[track_caller]

@@ -16,6 +16,7 @@ mod helpers;
 mod log;
 mod losses;
 mod migration;
+mod mistakes;
 mod monitoring;
 mod overtaking;
 mod pipeline;

@@ -1,12 +1,10 @@
 //! An outbox may reach one inbox by several ways only with types that share no aggregate id.
 
-use std::future::pending;
-
-use ordered_outbox::service::{ErrorKind, ReconcileSchedule, Service};
+use ordered_outbox::service::{ReconcileSchedule, Service};
 use test_support::program::{Outbox, TempFile};
 use test_support::queue::Queue;
 
-use crate::fixture::{App, assert_has, start};
+use crate::fixture::{App, assert_has, refusal, start};
 
 const ORDERS: &str = "http://127.0.0.1:1/1/orders.fifo";
 const PAYMENTS: &str = "http://127.0.0.1:1/1/payments.fifo";
@@ -28,12 +26,6 @@ fn file(of_outbox: &str) -> String {
 
 fn two_queues() -> String {
     file(&format!("route = {{ order = '{ORDERS}', payment = '{PAYMENTS}' }}"))
-}
-
-async fn refusal(service: Service) -> String {
-    let error = service.run(pending::<()>()).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Configuration);
-    error.to_string()
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use test_support::eventually;
 use test_support::queue::Queue;
 use test_support::topic::Topic;
 
-use crate::fixture::{App, BILLED, STEP, assert_has, book, message, start};
+use crate::fixture::{App, BILLED, STEP, assert_has, book, message, refusal, start};
 use crate::log::Log;
 
 /// `outbox run`, with its log in a file.
@@ -70,17 +70,11 @@ async fn the_program_and_a_service_warn_of_the_same_set_ups() {
 }
 
 #[tokio::test]
-async fn a_problem_that_is_new_to_a_service_does_not_stop_it() {
+async fn a_setting_that_stops_the_program_stops_a_service() {
     let app = App::new().await;
     assert_has(&app.run("run --route=order=inbox:ledger --min-concurrency=65 --listen=off"), "exit 2");
 
-    app.steps(&["1"]).await;
-    let (log, _logging) = Log::start();
-    let running = start(app.service().handle_own("order").min_concurrency(65)).await;
-    app.reaches("public", &["done"]).await;
-    running.stop().await;
-
-    assert_has(&log.text(), "--min-concurrency 65 exceeds --concurrency 64");
+    assert_has(&refusal(app.consumer().min_concurrency(65)).await, "`min_concurrency` 65 exceeds `concurrency` 64");
 }
 
 #[tokio::test]
@@ -164,16 +158,16 @@ async fn only_a_discard_after_the_start_counts_against_a_function() {
     app.sql("INSERT INTO ledger.outbox_subscription VALUES ('Billed')").await;
     app.steps(&["before the function"]).await;
     assert_has(&app.run("run --drain --route=order=inbox:ledger"), "exit 0");
+    app.sql("INSERT INTO ledger.outbox_subscription VALUES ('Step')").await;
     let missed = || gauge(&recorder, "outbox_discarded_with_function", "shop.ledger");
 
-    let (log, _logging) = Log::start();
     let service = app.consumer().route("order", "inbox:ledger");
     let running =
         start(service.configure(|config| config.sample_interval = std::time::Duration::from_millis(100))).await;
     eventually("it has sampled", || async { recorder.handle().render().contains(r#"event_type="Step""#) }).await;
-    assert_has(&log.text(), "the service has functions for Step, but its inbox discards those events");
     assert_eq!(missed(), Some(0));
 
+    app.sql("DELETE FROM ledger.outbox_subscription WHERE event_type = 'Step'").await;
     app.steps(&["1", "2"]).await;
     eventually("both count", || async { missed() == Some(2) }).await;
 

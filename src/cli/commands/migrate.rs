@@ -14,7 +14,7 @@ use crate::schema::{RolesError, Script};
 use crate::store::Store;
 use crate::system::grants::Grants;
 use crate::system::installation::{Installation, check_place, repair};
-use crate::system::{System, unused_keys};
+use crate::system::{System, findings, unused_keys};
 use crate::telemetry::scope;
 use crate::{inbox, schema, without_inbox};
 
@@ -44,6 +44,8 @@ pub(crate) async fn execute(typed: MigrateArgs, system: &System, output: Output)
     if prints {
         system.one_part()?;
     }
+    // A deployment migrates first, so it ends here, before it replaces a process with one that cannot start.
+    findings::ensure_no_problem(system)?;
     unused_keys::log(system);
 
     let mut installations = Vec::new();

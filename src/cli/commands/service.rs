@@ -32,7 +32,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(5);
 pub(crate) async fn execute(system: &System, output: Output) -> anyhow::Result<()> {
     system.one_service()?;
     let parts = system.selected();
-    let mut jobs: Vec<_> = parts.iter().map(|part| part.job()).collect::<Result<_, _>>()?;
+    let mut jobs: Vec<_> = parts.iter().map(|part| system.job(part)).collect::<Result<_, _>>()?;
     let is_drain = jobs[0].drain;
     let schedules = if is_drain { Vec::new() } else { ReportingSchedule::of_service(system, output)? };
 

@@ -1,8 +1,8 @@
 //! What `Service::migrate` does with `outbox.toml`.
 //!
 //! It runs at every start, also in an old replica with an old copy of the file, and under the service's own
-//! login. So unlike `outbox migrate`, it only adds, and only the tables that the service needs can fail it.
-//! Every step reads first, and writes only if something is missing.
+//! login. So unlike `outbox migrate`, it only adds. It fails only on a mistake that would fail the start, or on
+//! the tables that the service needs. Every step reads first, and writes only if something is missing.
 
 use std::fmt::Display;
 
@@ -14,7 +14,7 @@ use crate::inbox::subscription::{self, Subscription};
 use crate::options::migrate::MigrateArgs;
 use crate::schema::{self, Membership, Migrated, RolesError, Standing};
 use crate::service::builder::{Service, is_dev};
-use crate::service::error::Error;
+use crate::service::error::{Error, ErrorKind};
 use crate::service::migration::{CONNECTIONS, install_inbox, install_outbox};
 use crate::store::{Store, StoreError, quoted};
 use crate::system::grants::Grants;
@@ -33,6 +33,7 @@ struct PartMigration<'a> {
 
 impl Section<'_> {
     pub(in crate::service) async fn migrate(&self, service: &Service) -> Result<(), Error> {
+        self.check_file().map_err(|error| ErrorKind::Configuration.because(error))?;
         let own_inbox = self.inbox(service).map(|inbox| &inbox.schema);
 
         for part in self.system.selected() {
