@@ -912,6 +912,17 @@ ALTER SEQUENCE outbox_server_since AS bigint INCREMENT 1
     MINVALUE 1 MAXVALUE 9223372036854775807 CACHE 1 NO CYCLE;
 ALTER SEQUENCE outbox_server_since SET LOGGED;
 
+--- table outbox_service
+CREATE TABLE outbox_service (
+    name text COLLATE "C" NOT NULL,
+    runs_functions boolean NOT NULL DEFAULT false,
+    recorded_at timestamp with time zone NOT NULL DEFAULT now()
+);
+
+--- constraint outbox_service_pkey on outbox_service
+ALTER TABLE outbox_service ADD CONSTRAINT outbox_service_pkey
+    PRIMARY KEY (name);
+
 --- sequence outbox_sleep
 CREATE SEQUENCE IF NOT EXISTS outbox_sleep;
 ALTER SEQUENCE outbox_sleep AS bigint INCREMENT 1
@@ -1092,6 +1103,40 @@ BEGIN
     WHERE m.id = ANY (ids)
     ORDER BY m.aggregate_id, m.id
     ON CONFLICT DO NOTHING;
+END
+$function$;
+
+--- function outbox_admit_service(text, text[], boolean)
+CREATE OR REPLACE FUNCTION outbox_admit_service(service text, former_names text[], may_share boolean)
+ RETURNS text[]
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    own_names CONSTANT text[] := array_append(former_names, service);
+    owners text[];
+BEGIN
+    IF EXISTS (SELECT FROM outbox_service AS s WHERE s.name = service AND s.runs_functions) THEN
+        RETURN '{}';
+    END IF;
+
+    -- Of two services that start together, the second sees the first.
+    LOCK TABLE outbox_service IN SHARE ROW EXCLUSIVE MODE;
+    owners := ARRAY(SELECT s.name FROM outbox_service AS s WHERE s.runs_functions ORDER BY s.name);
+    IF owners = '{}' THEN
+        -- A service of 0.9.0 that has started since the migration has only its lease.
+        owners := ARRAY(SELECT DISTINCT d.service FROM outbox_destination AS d
+                        WHERE d.service IS NOT NULL AND d.routes_until > now() ORDER BY d.service);
+    END IF;
+    IF owners <> '{}' AND NOT owners && own_names AND NOT may_share THEN
+        RETURN owners;
+    END IF;
+
+    INSERT INTO outbox_service (name, runs_functions)
+    SELECT DISTINCT admitted, true FROM unnest(owners || own_names) AS admitted
+    ON CONFLICT (name) DO UPDATE SET runs_functions = true;
+    RETURN '{}';
 END
 $function$;
 
@@ -5304,6 +5349,20 @@ BEGIN
 END
 $function$;
 
+--- function outbox_record_service(text)
+CREATE OR REPLACE FUNCTION outbox_record_service(service text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    IF NOT EXISTS (SELECT FROM outbox_service AS s WHERE s.name = service) THEN
+        INSERT INTO outbox_service (name) VALUES (service) ON CONFLICT DO NOTHING;
+    END IF;
+END
+$function$;
+
 --- function outbox_recover()
 CREATE OR REPLACE FUNCTION outbox_recover()
  RETURNS bigint
@@ -7327,6 +7386,9 @@ REVOKE EXECUTE ON FUNCTION outbox_add_consumer(text, text[], timestamp with time
 --- revoke EXECUTE on outbox_add_debts(integer, timestamp with time zone, bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_add_debts(integer, timestamp with time zone, bigint[]) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_admit_service(text, text[], boolean)
+REVOKE EXECUTE ON FUNCTION outbox_admit_service(text, text[], boolean) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_adopt_is_new(text, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_adopt_is_new(text, text, text) FROM PUBLIC;
 
@@ -7759,6 +7821,9 @@ REVOKE EXECUTE ON FUNCTION outbox_record_reconciliation(text, interval, bigint, 
 --- revoke EXECUTE on outbox_record_routes()
 REVOKE EXECUTE ON FUNCTION outbox_record_routes() FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_record_service(text)
+REVOKE EXECUTE ON FUNCTION outbox_record_service(text) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_recover()
 REVOKE EXECUTE ON FUNCTION outbox_recover() FROM PUBLIC;
 
@@ -7833,6 +7898,9 @@ GRANT SELECT ON outbox_server TO PUBLIC;
 
 --- revoke EXECUTE on outbox_server_key()
 REVOKE EXECUTE ON FUNCTION outbox_server_key() FROM PUBLIC;
+
+--- grant SELECT on outbox_service
+GRANT SELECT ON outbox_service TO PUBLIC;
 
 --- grant EXECUTE on outbox_set_local(text, text)
 GRANT EXECUTE ON FUNCTION outbox_set_local(text, text) TO PUBLIC;

@@ -12,6 +12,7 @@ use crate::store::{Store, StoreError, failed};
 pub(crate) mod agreement;
 pub(crate) mod identity;
 pub(crate) mod lease;
+pub(crate) mod services;
 pub(crate) mod shared_inbox;
 
 #[cfg(feature = "console")]

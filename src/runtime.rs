@@ -14,6 +14,7 @@
 pub(crate) mod checks;
 pub(crate) mod consumers;
 pub(crate) mod host;
+pub(crate) mod listing;
 pub(crate) mod mistakes;
 pub(crate) mod overtaking;
 pub(crate) mod part;

@@ -39,6 +39,8 @@ mod migration;
 #[cfg(feature = "monitoring")]
 mod monitoring;
 mod outbox;
+#[cfg(feature = "dispatcher")]
+mod ownership;
 mod payload;
 #[cfg(feature = "dispatcher")]
 mod pipeline;

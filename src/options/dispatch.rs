@@ -162,6 +162,7 @@ impl DispatchArgs {
 
         Setup {
             host: Host::Program,
+            listing: None,
             invalid_options: invalid.0,
             login,
             database_connections: self.database_connections,

@@ -47,7 +47,11 @@ pub(crate) struct MigrateArgs {
     /// repeatable. The inbox keeps the list until you pass another, or `*` for all types
     #[arg(long, requires = "inbox", value_name = "NAME", value_parser = event_type)]
     pub(crate) event_type: Vec<String>,
-    /// Install in this schema even if another schema of the database already has an installation
+    /// Forget that this service uses the outbox or inbox, as after a rename. A Rust service of that name can then no
+    /// longer start on another's inbox; repeatable
+    #[arg(long, conflicts_with_all = ["consumer", "print"], value_name = "NAME", value_parser = name)]
+    pub(crate) remove_service: Vec<String>,
+    /// Install in this schema even if another one has an outbox already, or an inbox that the service no longer lists
     #[arg(long)]
     pub(crate) another: bool,
     /// Print SQL for your own migration tool instead of connecting. The SQL installs or upgrades,

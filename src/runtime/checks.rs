@@ -181,6 +181,11 @@ impl Setup {
             checks.extend(handler.unwrap_or_else(|error| Some(problem(HANDLER, &error))));
         }
         if has_no_problem(&checks) {
+            let listing = Box::pin(self.check_listing(&store)).await;
+            is_unavailable = listing.is_err();
+            checks.extend(listing.unwrap_or_else(|error| Some(problem("schema name", &error))));
+        }
+        if has_no_problem(&checks) {
             checks.extend(self.check_aggregate_types(&store).await);
         }
         if has_no_problem(&checks) {
@@ -284,6 +289,11 @@ impl Setup {
             );
         }
         check_embedded_handler(store, HANDLER).await.map(Some)
+    }
+
+    async fn check_listing(&self, store: &Store) -> Result<Option<Check>, StoreError> {
+        let (Some(listing), Some(login)) = (&self.listing, &self.login) else { return Ok(None) };
+        listing.check(store, login).await
     }
 
     /// Looks for messages without a route, and for routes that no message can match.

@@ -14,6 +14,7 @@ use crate::dispatcher::{Dispatcher, DispatcherError, Summary, maintain};
 use crate::inbox::receiving::ReceiverError;
 use crate::inbox::{Received, discards};
 use crate::model::config::{DispatcherConfig, DispatcherSettings};
+use crate::registry::services;
 use crate::store::Store;
 use crate::telemetry::health::Health;
 use crate::transport::client::{AnyClient, Clients};
@@ -73,6 +74,10 @@ impl Part {
     ) -> Result<Self, StartupFailed> {
         let bad_usage = |error: String| StartupFailed::because(Cause::Usage, &error);
         let Opened { store, source } = &opened;
+        if let Some(listing) = &setup.listing {
+            let recorded = services::record(store, &listing.service).await;
+            recorded.map_err(|error| StartupFailed::because(Cause::Database, &error))?;
+        }
 
         let lines = if let Some(DeliveryTarget::Lines(to)) = &setup.target {
             Some(to.open().map_err(bad_usage)?)

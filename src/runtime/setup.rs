@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::host::Host;
+use super::listing::Listing;
 use crate::inbox::receiving::VISIBILITY_TIMEOUT;
 use crate::inspect::check::budget::{PlannedPool, PoolUser};
 use crate::model::check::Check;
@@ -27,6 +28,8 @@ pub(crate) const CONNECTIONS: u32 = 4;
 #[derive(Clone)]
 pub(crate) struct Setup {
     pub(crate) host: Host,
+    /// `None` if no service lists this part, as when only options describe it.
+    pub(crate) listing: Option<Listing>,
     /// The options that could not be read. Each leaves a `None` below.
     pub(crate) invalid_options: Vec<Check>,
     pub(crate) login: Option<Login>,
@@ -100,6 +103,7 @@ impl Setup {
     pub(crate) fn new(host: Host, login: Login, settings: DispatcherSettings) -> Self {
         Self {
             host,
+            listing: None,
             invalid_options: Vec::new(),
             login: Some(login),
             database_connections: CONNECTIONS,

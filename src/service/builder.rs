@@ -30,6 +30,7 @@ use crate::transport::aws::{AwsConfig, SdkConfig};
 #[must_use = "nothing happens until you call `run`"]
 pub struct Service {
     pub(super) name: String,
+    pub(super) former_names: Vec<String>,
     pub(super) pool: PgPool,
     pub(super) functions: Arc<FunctionTable>,
     pub(super) error_hook: Option<ErrorHook>,
@@ -37,6 +38,7 @@ pub struct Service {
     pub(super) inbox_schema: Option<String>,
     pub(super) inbox_timeout: Option<Duration>,
     pub(super) may_share_inbox: bool,
+    pub(super) allows_another_schema: bool,
     /// Each aggregate type with its destination. `None` stands for all types.
     pub(super) routes: Vec<(Option<String>, String)>,
     pub(super) own_types: BTreeSet<String>,
@@ -69,7 +71,8 @@ pub(super) struct Database {
 
 impl Service {
     /// `name` is the service's name in `outbox.toml`. Metrics and logs get the label
-    /// `outbox="NAME.SCHEMA"`.
+    /// `outbox="NAME.SCHEMA"`. An inbox belongs to the first service that runs on it, so after a change of
+    /// that name, call [`former_name`](Self::former_name).
     ///
     /// Your functions run on `pool`. The dispatchers open connections of their own with its connect
     /// options, so they never wait for that pool. They follow `set_connect_options` and renewed
@@ -78,6 +81,7 @@ impl Service {
     pub fn new(name: impl Into<String>, pool: PgPool) -> Self {
         Self {
             name: name.into(),
+            former_names: Vec::new(),
             pool,
             functions: Arc::default(),
             error_hook: None,
@@ -85,6 +89,7 @@ impl Service {
             inbox_schema: None,
             inbox_timeout: None,
             may_share_inbox: false,
+            allows_another_schema: false,
             routes: Vec::new(),
             own_types: BTreeSet::new(),
             disjoint_types: Vec::new(),
@@ -341,16 +346,34 @@ impl Service {
         Self { inbox_schema: Some(schema.into()), ..self }
     }
 
-    /// States that services with other names handle the same inbox on purpose, such as `billing-eu` and
-    /// `billing-us` with the same functions. Each event then reaches any one of them. This turns off the alert
-    /// `OutboxInboxShared` for this service.
+    /// Lets the service start on an inbox that belongs to another, such as `billing-eu` beside `billing-us` with the
+    /// same functions. Each event then reaches any one of them. Call it in both, since either can be the first.
     pub fn share_inbox(self) -> Self {
         Self { may_share_inbox: true, ..self }
+    }
+
+    /// Lets a renamed service start on the inbox that it had under this name. Both names are valid from then on, so
+    /// you can roll back, until `outbox migrate --remove-service` removes one.
+    pub fn former_name(mut self, name: impl Into<String>) -> Self {
+        self.former_names.push(name.into());
+        self
+    }
+
+    /// Allows a new outbox or inbox although the database has one of this service in another schema, as with a schema
+    /// for each tenant. Without this call, that is refused, since a changed name would leave waiting messages behind.
+    /// In `outbox.toml`, the key is `another`.
+    pub fn another_schema(self) -> Self {
+        Self { allows_another_schema: true, ..self }
     }
 
     /// Where its functions enqueue.
     pub(super) fn own_outbox(&self) -> Outbox {
         self.outbox.clone().unwrap_or_default()
+    }
+
+    /// Whether it describes an outbox. Its functions can enqueue into the default one without that.
+    pub(super) fn has_outbox(&self) -> bool {
+        self.outbox.is_some() || self.has_routes()
     }
 
     pub(super) fn has_routes(&self) -> bool {

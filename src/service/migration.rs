@@ -4,6 +4,7 @@ use super::builder::Service;
 use super::error::{Error, ErrorKind};
 use crate::registry::lease::destination;
 use crate::runtime::host::FIRST_HANDLE_OWN;
+use crate::runtime::listing::Listing;
 use crate::schema::{MigrateError, Migrated};
 use crate::store::Store;
 use crate::transport::Kind;
@@ -26,29 +27,50 @@ impl Service {
     ///
     /// # Errors
     /// The database is unavailable, a migration is pending that this login cannot apply, or the file has a mistake.
+    /// It also refuses a new schema while the service has an outbox or inbox that it [no longer lists](Self::another_schema).
     pub async fn migrate(&self) -> Result<(), Error> {
         #[cfg(feature = "config-file")]
         if let Some(section) = self.section() {
             return futures::FutureExt::boxed(section.migrate(self)).await;
         }
-        self.install_tables().await
+        for listing in self.listings() {
+            let store = self.open(&listing.schema, CONNECTIONS).await?;
+            let migrated = Box::pin(self.migrate_listed(&listing, &store)).await;
+            store.close().await;
+            migrated?;
+        }
+        Ok(())
     }
 
-    pub(super) async fn install_tables(&self) -> Result<(), Error> {
-        if self.outbox.is_some() || self.has_routes() {
-            let store = self.open(&self.own_outbox().schema, CONNECTIONS).await?;
-            let installed = Box::pin(install_outbox(&store, &Vec::from_iter(self.own_types.clone()))).await;
-            store.close().await;
-            installed?;
-        }
+    async fn migrate_listed(&self, listing: &Listing, store: &Store) -> Result<(), Error> {
+        self.ensure_nothing_is_left(listing, store).await?;
+        self.install(listing, store).await?;
+        self.record_in(store).await
+    }
 
-        if let Some(schema) = self.inbox() {
-            let store = self.open(schema, CONNECTIONS).await?;
-            let installed = Box::pin(install_inbox(&store, true)).await;
+    /// For a test, which needs neither the file nor a record of the service.
+    pub(super) async fn install_tables(&self) -> Result<(), Error> {
+        for listing in self.listings() {
+            let store = self.open(&listing.schema, CONNECTIONS).await?;
+            let installed = Box::pin(self.install(&listing, &store)).await;
             store.close().await;
             installed?;
         }
         Ok(())
+    }
+
+    /// The outbox and the inbox, as far as the service has them.
+    fn listings(&self) -> Vec<Listing> {
+        let outbox = self.has_outbox().then(|| self.listing(&self.own_outbox().schema, false));
+        outbox.into_iter().chain(self.inbox().map(|schema| self.listing(schema, true))).collect()
+    }
+
+    async fn install(&self, listing: &Listing, store: &Store) -> Result<Migrated, Error> {
+        if listing.is_inbox {
+            install_inbox(store, true).await
+        } else {
+            install_outbox(store, &Vec::from_iter(self.own_types.clone())).await
+        }
     }
 }
 

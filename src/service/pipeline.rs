@@ -165,6 +165,10 @@ impl Service {
         let opened = Box::pin(start::once(&setup)).await.map_err(not_started)?;
         let Some(own) = setup.host.service() else { unreachable!("a service describes only its own parts") };
 
+        if own.is_inbox {
+            self.take_inbox(&opened.store, &own.schema).await?;
+        }
+
         let mut handler = None;
         if own.is_inbox || !own.own_types.is_empty() {
             let function = Arc::clone(&self.functions).combined(self.own_outbox());

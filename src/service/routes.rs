@@ -147,7 +147,8 @@ impl Service {
         }
 
         let setup = Setup::new(self.host(schema, is_inbox), self.login(schema), settings);
-        Setup { ignored_warnings: self.ignored_warnings.clone(), ..setup }
+        let listing = (is_inbox || self.has_outbox()).then(|| self.listing(schema, is_inbox));
+        Setup { listing, ignored_warnings: self.ignored_warnings.clone(), ..setup }
     }
 
     pub(super) fn host(&self, schema: &str, is_inbox: bool) -> Host {

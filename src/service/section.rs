@@ -314,7 +314,13 @@ fn needs_program(route: &DeclaredRoute) -> bool {
 }
 
 /// What the program would run for this part, if it had only these routes.
-fn setup(system: &System, service: &Service, part: &Part, routes: &[&DeclaredRoute], receives: bool) -> Result<Setup, String> {
+fn setup(
+    system: &System,
+    service: &Service,
+    part: &Part,
+    routes: &[&DeclaredRoute],
+    receives: bool,
+) -> Result<Setup, String> {
     for DeclaredRoute { destination, .. } in routes {
         if let Some((_, reference)) = destination.split_once("${") {
             let variable = reference.split('}').next().unwrap_or_default();
@@ -346,6 +352,7 @@ fn setup(system: &System, service: &Service, part: &Part, routes: &[&DeclaredRou
     let publish_timeout = settings.config.publish_timeout;
     Ok(Setup {
         host: service.host(&part.schema, part.is_inbox()),
+        listing: setup.listing.clone().map(|listing| service.completed(listing)),
         settings,
         transports: setup.transports.clone().map(|transports| Transports { publish_timeout, ..transports }),
         ignored_warnings: [&setup.ignored_warnings[..], &service.ignored_warnings].concat(),

@@ -6,6 +6,7 @@ use crate::inbox::subscription::Subscription;
 use crate::inspect::surroundings::Surroundings;
 use crate::options::migrate::{ALL_EVENT_TYPES, MigrateArgs};
 use crate::options::usage::BadUsage;
+use crate::runtime::listing::Listing;
 use crate::schema::RoleSet;
 use crate::store::Store;
 use crate::{inspect, schema};
@@ -17,6 +18,11 @@ pub(crate) struct Installation {
     pub(crate) is_consumer: bool,
     pub(crate) has_order_guard: bool,
     pub(crate) allows_another: bool,
+    /// `None` without `outbox.toml`, since no service is named then.
+    #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "a Rust service adds to the file's"))]
+    pub(crate) listing: Option<Listing>,
+    #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the command removes one"))]
+    pub(crate) removed_services: Vec<String>,
     /// `None` keeps the inbox's setting.
     pub(crate) requires_apply: Option<bool>,
     /// `None` keeps the inbox's setting.
@@ -43,6 +49,8 @@ impl Installation {
             is_consumer: args.consumer,
             has_order_guard: args.order_guard,
             allows_another: args.another,
+            listing: system.listing(part),
+            removed_services: args.remove_service,
             requires_apply: args.require_apply.or(part.is_inbox().then_some(true)),
             waits_for_predecessors: args.wait_for_predecessors.or(part.is_inbox().then_some(true)),
             event_types: sets_event_types.then(|| Subscription::new(if takes_all { &[] } else { &args.event_type })),

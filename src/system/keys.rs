@@ -14,7 +14,7 @@ use crate::options::run::{ReceiveArgs, RunArgs};
 use crate::transport::routing::place;
 
 /// Options that describe one invocation, not the system.
-pub(super) const NOT_KEYS: [&str; 13] = [
+pub(super) const NOT_KEYS: [&str; 14] = [
     "config",
     "consumer",
     "counter-lag",
@@ -25,6 +25,7 @@ pub(super) const NOT_KEYS: [&str; 13] = [
     "log",
     "log-format",
     "print",
+    "remove-service",
     "service",
     "to",
     "waive-apply-for",
@@ -63,7 +64,6 @@ pub(super) fn levels(key: &str) -> &'static [Level] {
         | "source"
         | "kafka-debezium"
         | "order-guard"
-        | "another"
         | "require-apply-for"
         | "waive-apply-for"
         | "destination"
@@ -77,7 +77,9 @@ pub(super) fn levels(key: &str) -> &'static [Level] {
         | "require-apply"
         | "subscribed-to"
         | "wait-for-predecessors" => &[Inbox],
-        "queue-url" | "route" | "webhook" | "embedded-handler" | "roles" | "to" => &[Outbox, Inbox],
+        "queue-url" | "route" | "webhook" | "embedded-handler" | "roles" | "to" | "another" | "remove-service" => {
+            &[Outbox, Inbox]
+        }
         _ => &[Top, Service, Outbox, Inbox],
     }
 }

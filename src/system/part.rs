@@ -144,6 +144,10 @@ impl Part {
         written(&self.settings, "embedded-handler").iter().any(|text| boolean(text) == Ok(true))
     }
 
+    pub(super) fn allows_another(&self) -> bool {
+        written(&self.settings, "another").iter().any(|text| boolean(text) == Ok(true))
+    }
+
     /// The aggregate types of an outbox that its own service handles.
     pub(crate) fn required_types(&self) -> &[String] {
         written(&self.settings, "require-apply-for")

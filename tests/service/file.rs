@@ -338,6 +338,8 @@ async fn two_services_on_one_inbox_can_be_separated_and_then_have_applied_each_e
         })
     };
 
+    // The inbox has adopted both in its upgrade.
+    consumer.sql("INSERT INTO ledger.outbox_service VALUES ('billing', true), ('mail', true)").await;
     let mut ids = Vec::new();
     for (applied, (name, queue)) in [("mail", &topic.queues[1]), ("billing", &topic.queues[0])].into_iter().enumerate()
     {
@@ -350,6 +352,7 @@ async fn two_services_on_one_inbox_can_be_separated_and_then_have_applied_each_e
     }
 
     let source = producer.texts("SELECT source FROM outbox_identity").await.remove(0);
+    command("migrate --service=billing.ledger --remove-service=mail");
     command("migrate --service=mail");
     command("reconcile --service=mail.mail_inbox --repair --since=1h --event-type=Step --reason=shared --yes");
     command("hold --service=mail.mail_inbox --aggregate-type=order --reason=shared");

@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use ordered_outbox::service::{Error, ErrorKind, Event, EventType, HandlerError, Outbox, Service, Tx};
-use ordered_outbox::{DispatcherConfig, NewMessage};
+use ordered_outbox::store::Login;
+use ordered_outbox::{DispatcherConfig, NewMessage, Store};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 use test_support::program::{self, Ran};
 use test_support::{Database, Postgres, eventually};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+
+use crate::log::Log;
 
 pub(crate) const STEP: EventType<String> = EventType::new("order", "Step");
 pub(crate) const BILLED: EventType<String> = EventType::new("invoice", "Billed");
@@ -99,6 +102,26 @@ impl App {
         self.sql(&format!("DELETE FROM {schema}.outbox_destination WHERE kind = 'dispatcher' AND {condition}")).await;
     }
 
+    /// Installs an inbox with the schema of 0.9.0.
+    pub(crate) async fn install_released_inbox(&self, schema: &str) {
+        self.sql(&format!("CREATE SCHEMA {schema}")).await;
+        let url = self.database.url().to_owned();
+        let store = Store::log_in_by(Login::new(move || Ok(url.clone())).in_schema(schema), 1).await.unwrap();
+        test_support::migrate_to(&store, 52).await;
+        let mark = concat!("DO $$ BEGIN\n", include_str!("../../src/schema/inbox/mark.sql"), "END $$");
+        store.pool().execute(mark).await.unwrap();
+        store.pool().close().await;
+    }
+
+    /// The lease of a running service of 0.9.0, which records its name nowhere else.
+    pub(crate) async fn lease_as_released_service(&self, schema: &str, service: &str) {
+        self.sql(&format!(
+            "INSERT INTO {schema}.outbox_destination (kind, name, reported_by, routes, routes_until, service)
+             VALUES ('dispatcher', '{service}', '{service}', '{{}}', now() + interval '1 hour', '{service}')"
+        ))
+        .await;
+    }
+
     /// Runs a command of the program, given as words.
     pub(crate) fn run(&self, command: &str) -> Ran {
         program::Outbox::on(&self.database).with_aws().run(&command.split(' ').collect::<Vec<_>>())
@@ -130,6 +153,13 @@ pub(crate) async fn refusal(service: Service) -> String {
     let error = service.run(tokio::time::sleep(Duration::from_mins(1))).await.expect_err("it has started");
     assert_eq!(error.kind(), ErrorKind::Configuration, "{error}");
     error.to_string()
+}
+
+/// Migrates and starts it, and stops it once it is past all checks. Call it on a runtime with one thread.
+pub(crate) async fn start_and_stop(service: Service) -> Result<(), Error> {
+    service.migrate().await?;
+    let (log, _logging) = Log::start();
+    service.run(eventually("it has started", || async { log.text().contains("the service is dispatching") })).await
 }
 
 #[track_caller]

@@ -116,10 +116,11 @@ fn gauge(recorder: &PrometheusRecorder, name: &str, part: &str) -> Option<u64> {
 }
 
 #[tokio::test]
-async fn two_services_with_their_own_queues_on_one_inbox_raise_the_alerts_gauge() {
+async fn two_adopted_services_with_their_own_queues_on_one_inbox_raise_the_alerts_gauge() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _local = metrics::set_default_local_recorder(&recorder);
     let app = App::new().await;
+    app.sql("INSERT INTO ledger.outbox_service VALUES ('billing', true), ('mail', true)").await;
     let queues = tokio::join!(Queue::fifo(), Queue::fifo(), Queue::fifo());
     let service = |name: &str, queue: &Queue| {
         Service::new(name, app.pool.clone()).on(STEP, book).inbox_schema("ledger").receive_from(queue.url())

@@ -10,6 +10,7 @@ use crate::inbox::subscription::{self, Subscription};
 use crate::options::database::DatabaseArgs;
 use crate::options::migrate::MigrateArgs;
 use crate::options::usage::BadUsage;
+use crate::registry::services;
 use crate::schema::{RolesError, Script};
 use crate::store::Store;
 use crate::system::grants::Grants;
@@ -112,6 +113,12 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
     }
 
     check_place(&store, wanted.allows_another || wanted.is_inbox).await?;
+    if let Some(listing) = &wanted.listing
+        && let Some(problem) = Box::pin(listing.check(&store, &database.login()?)).await?
+    {
+        anyhow::bail!(problem.finding);
+    }
+
     let migrated = if wanted.is_inbox { schema::migrate_inbox(&store).await? } else { schema::migrate(&store).await? };
     let mut document = json!({ "from": migrated.from, "to": migrated.to });
     let mut text = if migrated.from == migrated.to {
@@ -130,6 +137,7 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
     // First: the order guard and the roles need the functions.
     let (mut repaired, mut remaining) = repair(&store).await;
 
+    text += &set_services(&store, &wanted, &mut document).await?;
     text += &set_apply_requirements(&store, &wanted, &mut document).await?;
 
     if wanted.is_inbox {
@@ -175,6 +183,29 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
     }
 
     output.write(&document, || text)
+}
+
+/// Records the file's service, and removes those that were named. Returns a line about each of these.
+async fn set_services(
+    store: &Store,
+    wanted: &Installation,
+    document: &mut serde_json::Value,
+) -> anyhow::Result<String> {
+    if let Some(listing) = &wanted.listing {
+        services::record(store, &listing.service).await?;
+    }
+    if wanted.removed_services.is_empty() {
+        return Ok(String::new());
+    }
+
+    let removed = services::remove(store, &wanted.removed_services).await?;
+    document["removed_services"] = json!(removed);
+    let mut text = String::new();
+    for name in &wanted.removed_services {
+        let result = if removed.contains(name) { "is removed" } else { "was not recorded here" };
+        text = format!("{text}\nservice {} {result}", safe(name));
+    }
+    Ok(text)
 }
 
 /// Sets whether the inbox waits for predecessors. Returns a line if it does not, or did not.

@@ -255,6 +255,7 @@ fn handlers() -> Vec<Probe> {
         run("begin a call", query_file!("src/inbox/handler/sql/begin_call.sql", 0, 0, false, 0.0)),
         run("end a call", query_file!("src/inbox/handler/sql/end_call.sql", 0, 0, false, "", "")),
         run("declare remote types", query_file!("src/inbox/handler/sql/declare_remote_types.sql", NO_TEXTS, NO_TEXTS)),
+        explain("admit a service", query_file!("src/registry/sql/service_admit.sql", "", NO_TEXTS, false)),
         run("read earlier tries", query_file!("src/dispatcher/sql/tries.sql", NO_IDS, NO_TIMES)),
         run("read revisions", query_file!("src/dispatcher/sql/revisions.sql", NO_IDS)),
     ]

@@ -59,7 +59,10 @@ impl Section<'_> {
 impl PartMigration<'_> {
     /// Without `wanted`, it installs only the tables.
     async fn run(&self, wanted: Option<Installation>) -> Result<(), Error> {
-        let Self { section, part, store, .. } = self;
+        let Self { service, section, part, store, .. } = self;
+        if let Some(listing) = section.system.listing(part) {
+            service.ensure_nothing_is_left(&service.completed(listing), store).await?;
+        }
         let allows_another = wanted.as_ref().is_none_or(|wanted| wanted.allows_another || wanted.is_inbox);
         self.try_to(check_place(store, allows_another).await);
 
@@ -67,6 +70,8 @@ impl PartMigration<'_> {
             Some(inbox) => install_inbox(store, self.is_own && inbox.requires_apply).await?,
             None => install_outbox(store, &section.own_types().cloned().collect::<Vec<_>>()).await?,
         };
+        self.try_to(service.record_in(store).await);
+
         // `outbox dev` sets up its databases itself, and has no logins.
         let Some(wanted) = wanted else { return Ok(()) };
         if is_dev(store).await.unwrap_or(false) {
