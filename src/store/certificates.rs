@@ -3,8 +3,6 @@
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use sqlx::ConnectOptions as _;
-use sqlx::postgres::PgConnectOptions;
 use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,14 +24,6 @@ struct Version {
 impl CertificateFiles {
     pub(super) fn new(paths: Vec<PathBuf>) -> Self {
         Self { versions: versions(&paths), paths, checked_at: Instant::now() }
-    }
-
-    /// The files that these options name. The driver shows them only in its URL.
-    pub(super) fn of_options(options: &PgConnectOptions) -> Self {
-        // It would panic on a host or a user name that no URL can have.
-        let url = options.clone().host("localhost").username("any").to_url_lossy();
-        let files = url.query_pairs().filter(|(name, _)| ["sslrootcert", "sslcert", "sslkey"].contains(&&**name));
-        Self::new(files.filter_map(|(_, value)| value.strip_prefix("file: ").map(PathBuf::from)).collect())
     }
 
     /// Looks at the files at most once a second.

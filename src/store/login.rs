@@ -203,9 +203,9 @@ impl Origin {
             }
             Self::Pool(pool) => {
                 let current = pool.connect_options();
-                let certificates = CertificateFiles::of_options(&current);
-                // Setting the mode makes the driver forget the certificates that it has read.
-                let options = PgConnectOptions::clone(&current).ssl_mode(current.get_ssl_mode());
+                let wishes = Wishes::of_options(&current);
+                let options = wishes.apply(PgConnectOptions::clone(&current));
+                let certificates = CertificateFiles::new(wishes.files);
                 Ok(Resolved { options, schema: None, version: Version { certificates, pool_options: Some(current) } })
             }
         }

@@ -1,7 +1,8 @@
-//! Where a connection verifies less than libpq would with the same URL.
+//! Gives a connection the verification that its URL asks of libpq, and names what is left.
 //!
-//! The driver has fewer options than libpq, and what has connected before must still connect. So these are
-//! warnings.
+//! The driver reads a root certificate only in the modes that verify, and has no other way to authenticate a
+//! server. So whatever asks for more than its mode gives raises the mode. What the driver cannot do in any mode,
+//! such as distrusting the system's CAs, is a finding of `outbox check`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
-use sqlx::{Connection as _, PgConnection};
+use sqlx::{ConnectOptions as _, Connection as _, PgConnection};
 use tokio::time::timeout;
 
 /// A server that has no TLS says so in one round trip.
@@ -18,13 +19,13 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The value of `sslrootcert` with which libpq trusts the system's CAs, and insists on `verify-full`.
 const SYSTEM: &str = "system";
 
-/// Parameters with which libpq authenticates the server, and their variables. The driver has none of them.
-const UNSUPPORTED: [(&str, &str); 4] = [
-    ("channel_binding", "PGCHANNELBINDING"),
-    ("gssencmode", "PGGSSENCMODE"),
-    ("require_auth", "PGREQUIREAUTH"),
-    ("requiressl", "PGREQUIRESSL"),
-];
+/// Parameters with which libpq authenticates the server, and their variables. The driver has none of them, so
+/// `verify-full` takes their place.
+const AUTHENTICATING: [(&str, &str); 3] =
+    [("channel_binding", "PGCHANNELBINDING"), ("gssencmode", "PGGSSENCMODE"), ("require_auth", "PGREQUIREAUTH")];
+
+/// libpq's older spelling of `sslmode=require`, and its variable.
+const ENCRYPTING: (&str, &str) = ("requiressl", "PGREQUIRESSL");
 
 /// The parameters and variables that name a certificate or key file.
 const FILE_PARAMETERS: [&str; 7] =
@@ -34,8 +35,12 @@ const FILE_VARIABLES: [&str; 4] = ["PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY", "SS
 /// What a URL and the environment ask for, beside the mode.
 #[derive(Debug, Default)]
 pub(super) struct Wishes {
+    /// The root certificate that the URL or a variable names.
     root_certificate: Option<PathBuf>,
-    unsupported: Vec<&'static str>,
+    /// The one that libpq finds in the home folder otherwise.
+    default_root_certificate: Option<PathBuf>,
+    wants_authentication: bool,
+    wants_encryption: bool,
     has_revocation_list: bool,
     /// All certificate and key files that are named.
     pub(super) files: Vec<PathBuf>,
@@ -47,17 +52,35 @@ impl Wishes {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let in_home = |file| Some(std::env::home_dir()?.join(".postgresql").join(file)).filter(|path| path.is_file());
         let in_url = ["sslrootcert", "ssl-root-cert", "ssl-ca"].into_iter().find_map(|name| parameters.get(name));
-        let named = in_url.cloned().or_else(|| variable("PGSSLROOTCERT"));
-        let unsupported = UNSUPPORTED.into_iter().filter(|(parameter, name)| {
-            parameters.get(*parameter).cloned().or_else(|| variable(name)).is_some_and(|value| is_required(&value))
-        });
+        let named = in_url.cloned().or_else(|| variable("PGSSLROOTCERT")).filter(|path| !path.is_empty());
+        let default_root_certificate = in_home("root.crt").filter(|_| named.is_none());
+        let is_wanted = |(parameter, name): (&str, &'static str)| {
+            parameters.get(parameter).cloned().or_else(|| variable(name)).is_some_and(|value| is_required(&value))
+        };
+
         let files = FILE_PARAMETERS.into_iter().filter_map(|name| parameters.get(name).cloned());
+        let files = files.chain(FILE_VARIABLES.into_iter().filter_map(variable)).map(PathBuf::from);
         Self {
-            files: files.chain(FILE_VARIABLES.into_iter().filter_map(variable)).map(PathBuf::from).collect(),
-            root_certificate: named.map(PathBuf::from).or_else(|| in_home("root.crt")),
-            unsupported: unsupported.map(|(parameter, _)| parameter).collect(),
+            files: files.chain(default_root_certificate.clone()).collect(),
+            root_certificate: named.map(PathBuf::from),
+            default_root_certificate,
+            wants_authentication: AUTHENTICATING.into_iter().any(is_wanted),
+            wants_encryption: is_wanted(ENCRYPTING),
             has_revocation_list: variable("PGSSLCRL").is_some() || in_home("root.crl").is_some(),
         }
+    }
+
+    /// Those of an application's pool. The driver shows its files only in its URL, and has dropped the parameters
+    /// that it does not know.
+    pub(super) fn of_options(options: &PgConnectOptions) -> Self {
+        // It would panic on a host or a user name that no URL can have.
+        let url = options.clone().host("localhost").username("any").to_url_lossy();
+        let parameters = url.query_pairs().filter_map(|(name, value)| {
+            // A root certificate in memory counts as named too. A key must not be kept.
+            let file = value.strip_prefix("file: ").or((name == "sslrootcert").then_some(&*value))?;
+            Some((name.to_string(), file.to_owned()))
+        });
+        Self::new(&parameters.collect())
     }
 
     /// A file of that name takes precedence, since it always has.
@@ -65,74 +88,82 @@ impl Wishes {
         self.root_certificate.as_deref().is_some_and(|path| path == Path::new(SYSTEM) && !path.is_file())
     }
 
-    /// The driver always trusts the system's CAs, and would read `system` as a file's name.
+    /// Setting the mode also makes the driver forget the certificates that it has read.
     pub(super) fn apply(&self, options: PgConnectOptions) -> PgConnectOptions {
-        if self.trusts_system() && matches!(options.get_ssl_mode(), PgSslMode::VerifyCa | PgSslMode::VerifyFull) {
-            options.ssl_root_cert_from_pem(Vec::new()).ssl_mode(PgSslMode::VerifyFull)
-        } else {
-            options
+        // libpq uses no TLS on a socket.
+        let mode = if is_socket(&options) { options.get_ssl_mode() } else { self.raise(options.get_ssl_mode()) };
+        let options = options.ssl_mode(mode);
+
+        match &self.default_root_certificate {
+            Some(path) => options.ssl_root_cert(path),
+            // The driver always trusts the system's CAs, and would read `system` as a file's name.
+            None if self.trusts_system() => options.ssl_root_cert_from_pem(Vec::new()),
+            None => options,
+        }
+    }
+
+    /// The weakest mode that gives all that is asked for.
+    ///
+    /// With `prefer`, libpq connects without TLS if the verification fails. A root certificate that is named would
+    /// then protect nothing, so here it makes TLS mandatory.
+    fn raise(&self, mode: PgSslMode) -> PgSslMode {
+        let is_optional = matches!(mode, PgSslMode::Allow | PgSslMode::Prefer);
+        let mode = if is_optional && self.wants_encryption { PgSslMode::Require } else { mode };
+
+        match mode {
+            _ if self.wants_authentication => PgSslMode::VerifyFull,
+            PgSslMode::Disable | PgSslMode::VerifyFull => mode,
+            _ if self.trusts_system() => PgSslMode::VerifyFull,
+            _ if self.root_certificate.is_some() => PgSslMode::VerifyCa,
+            PgSslMode::Require if self.default_root_certificate.is_some() => PgSslMode::VerifyCa,
+            _ => mode,
         }
     }
 
     /// `system_file` is the only file that the system's CAs come from, if one is named.
     fn unmet(&self, mode: PgSslMode, system_file: Option<&Path>) -> Vec<String> {
         let own_file = self.root_certificate.as_deref().filter(|_| !self.trusts_system());
+        let own_file = own_file.or(self.default_root_certificate.as_deref());
 
         let trusts_more = own_file.is_none() || own_file != system_file;
         let verifies = matches!(mode, PgSslMode::VerifyCa | PgSslMode::VerifyFull);
 
         let certificates = match mode {
             PgSslMode::VerifyCa if trusts_more => Some(
-                "sslmode=verify-ca accepts a public certificate for any host, because the system's CAs are trusted \
-                 too: set sslmode=verify-full",
+                "the host name is not verified, and the system's CAs are trusted too, so a public certificate for \
+                 any host is accepted: set sslmode=verify-full",
             ),
             PgSslMode::VerifyFull if own_file.is_some() && trusts_more => Some(
                 "the system's CAs are trusted for this host name too, and not only those of sslrootcert, as in \
                  psql. If the server has a public certificate, set sslrootcert=system. To trust only the file, also \
                  name it in SSL_CERT_FILE, which applies to all connections of the process",
             ),
-            PgSslMode::Allow | PgSslMode::Prefer | PgSslMode::Require if self.root_certificate.is_some() => Some(
-                "the server's certificate is not verified, although psql would verify it against the root \
-                 certificate: set sslmode=verify-full and sslrootcert",
-            ),
             _ => None,
         };
 
-        let unsupported = self.unsupported.iter().filter(|_| !matches!(mode, PgSslMode::VerifyFull));
         let revocations = (verifies && self.has_revocation_list).then_some(
             "a revoked certificate is accepted, because the revocation list that psql would read is not supported",
         );
-
-        let findings = certificates.into_iter().chain(revocations).map(str::to_owned);
-        findings.chain(unsupported.map(|parameter| not_supported(parameter))).collect()
+        certificates.into_iter().chain(revocations).map(str::to_owned).collect()
     }
 }
 
-/// Whether this is a parameter with which only libpq authenticates the server.
-pub(super) fn is_unsupported(parameter: &str) -> bool {
-    UNSUPPORTED.iter().any(|(name, _)| *name == parameter)
+/// Whether this parameter raises the mode, and is unknown to the driver.
+pub(super) fn raises_mode(parameter: &str) -> bool {
+    AUTHENTICATING.iter().chain([&ENCRYPTING]).any(|(name, _)| *name == parameter)
 }
 
 fn is_required(value: &str) -> bool {
     !matches!(value, "" | "0" | "disable" | "prefer")
 }
 
-/// Logs the parameters that would be the only ones to authenticate the server.
-pub(super) fn warn_of_unsupported(wishes: &Wishes, mode: PgSslMode) {
-    if !matches!(mode, PgSslMode::VerifyFull) {
-        for parameter in &wishes.unsupported {
-            tracing::warn!(warning = not_supported(parameter), "the database server is not authenticated");
-        }
-    }
-}
-
-fn not_supported(parameter: &str) -> String {
-    format!("{parameter} is not supported, so nothing authenticates the server: set sslmode=verify-full")
+fn is_socket(options: &PgConnectOptions) -> bool {
+    options.get_socket().is_some() || options.get_host().starts_with('/')
 }
 
 /// Each weakness of connections with these options, and its remedy. Behind a pooler, they end at the pooler.
 pub(super) async fn weaknesses(options: &PgConnectOptions, wishes: &Wishes) -> Vec<String> {
-    if options.get_socket().is_some() || options.get_host().starts_with('/') {
+    if is_socket(options) {
         return Vec::new();
     }
     let system_file = std::env::var_os("SSL_CERT_FILE").filter(|_| std::env::var_os("SSL_CERT_DIR").is_none());
@@ -181,14 +212,19 @@ mod tests {
     }
 
     #[test]
+    fn a_root_certificate_in_the_home_folder_is_verified_only_where_tls_is_required() {
+        let wishes = Wishes { default_root_certificate: Some("root.crt".into()), ..Wishes::default() };
+
+        assert!(matches!(wishes.raise(PgSslMode::Require), PgSslMode::VerifyCa));
+        assert!(matches!(wishes.raise(PgSslMode::Prefer), PgSslMode::Prefer));
+    }
+
+    #[test]
     fn what_libpq_would_verify_is_named() {
         for (wishes, mode, finding) in [
             (Wishes::default(), PgSslMode::VerifyCa, "for any host"),
             (with_root("ca.pem"), PgSslMode::VerifyCa, "for any host"),
             (with_root("ca.pem"), PgSslMode::VerifyFull, "SSL_CERT_FILE"),
-            (with_root("ca.pem"), PgSslMode::Require, "is not verified"),
-            (with_root(SYSTEM), PgSslMode::Prefer, "is not verified"),
-            (Wishes { unsupported: vec!["channel_binding"], ..Wishes::default() }, PgSslMode::Require, "verify-full"),
             (Wishes { has_revocation_list: true, ..with_root(SYSTEM) }, PgSslMode::VerifyFull, "revoked"),
         ] {
             let unmet = wishes.unmet(mode, None);
@@ -203,7 +239,6 @@ mod tests {
             (with_root(SYSTEM), PgSslMode::VerifyFull),
             (with_root("ca.pem"), PgSslMode::VerifyCa),
             (with_root("ca.pem"), PgSslMode::VerifyFull),
-            (Wishes { unsupported: vec!["channel_binding"], ..Wishes::default() }, PgSslMode::VerifyFull),
         ] {
             assert_eq!(wishes.unmet(mode, Some(Path::new("ca.pem"))), [""; 0], "{wishes:?} {mode:?}");
         }

@@ -47,7 +47,6 @@ const MAX_PEM_BYTES: u64 = 8 << 20;
 pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Option<String>), StoreError> {
     let Filtered { for_driver, schema, wishes } = filter(url)?;
     let options = wishes.apply(for_driver.parse().map_err(|_| StoreError::Url)?);
-    tls::warn_of_unsupported(&wishes, options.get_ssl_mode());
     Ok((options, schema))
 }
 
@@ -102,7 +101,7 @@ pub(super) fn filter(url: &str) -> Result<Filtered, StoreError> {
         let is_known = KNOWN.contains(&&*name) || name.starts_with("options");
         let is_tls = name.to_ascii_lowercase().starts_with("ssl");
         given.insert(name.to_string(), value.to_string());
-        if WITHOUT_EFFECT.contains(&&*name) || tls::is_unsupported(&name) {
+        if WITHOUT_EFFECT.contains(&&*name) || tls::raises_mode(&name) {
             continue;
         }
 
@@ -241,12 +240,30 @@ mod tests {
         for (url, mode) in [
             ("postgresql://ann@db/shop?sslmode=verify-full&sslrootcert=system&sslnegotiation=direct", "VerifyFull"),
             ("postgresql://ann@db/shop?sslmode=verify-ca&sslrootcert=system", "VerifyFull"),
-            ("postgresql://ann@db/shop?sslmode=require&channel_binding=require", "Require"),
+            ("postgresql://ann@db/shop?sslmode=require&channel_binding=require", "VerifyFull"),
             ("postgresql+psycopg://ann@db/shop?ssl=true", "Require"),
             ("postgresql+asyncpg://ann@db/shop?ssl=verify-full", "VerifyFull"),
         ] {
             let (options, _) = read(url).unwrap();
             assert_eq!((options.get_host(), &*format!("{:?}", options.get_ssl_mode())), ("db", mode), "{url}");
+        }
+    }
+
+    #[test]
+    fn the_mode_gives_all_that_the_url_asks_for() {
+        for (parameters, mode) in [
+            ("sslmode=require&sslrootcert=ca.pem", "VerifyCa"),
+            ("sslrootcert=ca.pem", "VerifyCa"),
+            ("sslrootcert=system", "VerifyFull"),
+            ("sslmode=verify-ca&channel_binding=require", "VerifyFull"),
+            ("require_auth=scram-sha-256", "VerifyFull"),
+            ("requiressl=1", "Require"),
+            ("sslmode=require&sslrootcert=&channel_binding=prefer", "Require"),
+            ("sslmode=disable&sslrootcert=ca.pem", "Disable"),
+            ("host=/run/postgresql&sslrootcert=ca.pem", "Prefer"),
+        ] {
+            let (options, _) = read(&format!("postgres://db/shop?{parameters}")).unwrap();
+            assert_eq!(format!("{:?}", options.get_ssl_mode()), mode, "{parameters}");
         }
     }
 

@@ -138,10 +138,61 @@ async fn a_bundle_without_a_newline_is_a_warning() {
     let pem = Authority::new().pem;
     for (between, warns) in [("", true), ("\n", false)] {
         let bundle = TempFile::new(format!("{}{between}{pem}", pem.trim_end()));
-        let url = format!("{}?sslrootcert={}", database.url(), bundle.path());
+        let url = format!("{}?sslmode=disable&sslrootcert={}", database.url(), bundle.path());
         let ran = Outbox::new().env("DATABASE_URL", &url).run(&["holds"]);
         assert_eq!((ran.code, ran.stderr.contains("BEGIN does not start a line")), (0, warns), "{ran}");
     }
+}
+
+/// Why this host and these parameters do not connect. Empty if they do.
+async fn refusal(server: &TlsServer, host: &str, parameters: &str) -> String {
+    let url = format!("postgres://outbox@{host}:{}/postgres?{parameters}", server.port);
+    ordered_outbox::Store::connect(&url, 1).await.err().map(|error| error.to_string()).unwrap_or_default()
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
+async fn a_named_root_certificate_is_verified_in_every_mode_also_by_address() {
+    let authority = Authority::new();
+    let Some(server) = TlsServer::start(&authority) else { return };
+    let (right, wrong) = (TempFile::new(&authority.pem), TempFile::new(Authority::new().pem));
+
+    for mode in ["allow", "prefer", "require", "verify-ca"] {
+        for host in ["localhost", "127.0.0.1"] {
+            let with = |root: &TempFile| format!("sslmode={mode}&sslrootcert={}", root.path());
+            assert_eq!(refusal(&server, host, &with(&right)).await, "", "{mode} at {host}");
+
+            let refused = refusal(&server, host, &with(&wrong)).await;
+            assert!(refused.contains("set sslrootcert to the CA that signed it"), "{mode} at {host}: {refused}");
+        }
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
+async fn required_channel_binding_verifies_the_certificate_and_its_name() {
+    let authority = Authority::new();
+    let Some(server) = TlsServer::start(&authority) else { return };
+    let root = TempFile::new(&authority.pem);
+    let bound = "sslmode=require&channel_binding=require";
+    let with_root = format!("{bound}&sslrootcert={}", root.path());
+
+    assert!(refusal(&server, "localhost", bound).await.contains("set sslrootcert to the CA that signed it"));
+    assert!(refusal(&server, "127.0.0.1", &with_root).await.contains("use the host name in the server's certificate"));
+    assert_eq!(refusal(&server, "localhost", &format!("{with_root}&hostaddr=127.0.0.1")).await, "");
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
+async fn a_service_verifies_the_root_certificate_that_its_pool_only_names() {
+    let Some(server) = TlsServer::start(&Authority::new()) else { return };
+    let wrong = TempFile::new(Authority::new().pem);
+    let url = format!("postgres://outbox@localhost:{}/postgres?sslmode=require", server.port);
+    let pool = sqlx::PgPool::connect(&format!("{url}&sslrootcert={}", wrong.path())).await.unwrap();
+
+    let refused = ordered_outbox::service::Service::new("shop", pool).handle_own("order").migrate().await.unwrap_err();
+
+    assert!(refused.to_string().contains("UnknownIssuer"), "{refused}");
 }
 
 /// What `outbox check` says of TLS. `authority` stands in for the system's CAs.
@@ -172,15 +223,14 @@ async fn the_systems_authorities_are_trusted_for_the_right_host_only() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
-async fn a_url_that_psql_would_refuse_connects_with_a_warning() {
+async fn check_says_that_the_systems_authorities_are_trusted_beside_a_root_certificate() {
     let authority = Authority::new();
     let Some(server) = TlsServer::start(&authority) else { return };
     let (system, other) = (TempFile::new(&authority.pem), TempFile::new(Authority::new().pem));
     for (parameters, finding) in [
         (format!("sslmode=verify-ca&sslrootcert={}", other.path()), "a public certificate for any host"),
         (format!("sslmode=verify-full&sslrootcert={}", other.path()), "the system's CAs are trusted"),
-        (format!("sslmode=require&sslrootcert={}", other.path()), "is not verified"),
-        ("sslmode=require&channel_binding=require".to_owned(), "nothing authenticates the server"),
+        (format!("sslmode=require&sslrootcert={}", other.path()), "a public certificate for any host"),
     ] {
         let url = format!("postgres://outbox:hunter2@localhost:{}/postgres?{parameters}", server.port);
         let findings = tls_findings(&url, &system);
