@@ -128,7 +128,7 @@
 //! * **P10 Applied once and in order.** Behind an inbox, a committed message takes effect once and
 //!   in order, or waits where an operator can see it. That also holds if SQS or SNS loses or reorders
 //!   the predecessor that it names. The handler must call `outbox_apply` in the
-//!   transaction of its change, and roll back when it fails. With [`Store::require_apply`], a message
+//!   transaction of its change, and roll back when it fails. [By default](Store::require_apply), a message
 //!   is done only once that transaction has committed. The same holds for the aggregate types that a
 //!   service [handles in its own outbox](service::Service::handle_own).
 //! * **P11 Once along a chain.** If a service loses commits and handles a message again, an inbox

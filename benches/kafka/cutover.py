@@ -84,7 +84,7 @@ def check(program: Path, folder: Path, stack: contextlib.ExitStack) -> None:
         worker.wait_until(f"{records} records", has_settled)
 
     outbox("migrate --schema=messages")
-    outbox("migrate --schema=billing --inbox")
+    outbox("migrate --schema=billing --inbox --require-apply=false")
     with debezium.run(DATABASE, "live", TOPIC) as worker:
         produce()
         outbox("adopt public.outbox --schema=messages --unsent=false --header=id=id")

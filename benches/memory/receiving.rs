@@ -25,6 +25,7 @@ pub(crate) async fn peak(small: u64) -> f64 {
     let url = database.url().to_owned();
     let inbox = Store::log_in_by(Login::new(move || Ok(url.clone())).in_schema("inbox"), 2).await.unwrap();
     inbox.migrate_inbox().await.unwrap();
+    inbox.require_apply(false).await.unwrap();
     let (sqs, (webhook, handled)) = (queue(small..small + LARGE), handler().await);
     let mut child = Command::new(env!("CARGO_BIN_EXE_outbox"))
         .args(["--log=error", "receive", "--schema=inbox", "--listen=127.0.0.1:0"])

@@ -39,7 +39,6 @@ inboxes: {}
 #    queueUrl: https://sqs.eu-west-1.amazonaws.com/123456789012/orders.fifo
 #    webhook: { url: "http://billing:8000/events" } # or routes to webhooks
 #    embeddedHandler: true # instead of those, if your Rust application dispatches this inbox
-#    migration: { requireApply: true }
 #    visibilityTimeout: 15s # SQS only
 #    kafka: # instead of queueUrl; also the keys of defaults.kafka
 #      topics: [orders]
@@ -135,7 +134,7 @@ defaults:
     # Outboxes only: the service's own handler applies these aggregate types, without an inbox.
     # requireApplyFor: [order] # removing a type does not undo it
     # Inboxes only: a message is done only once its handler has committed outbox_apply.
-    # requireApply: true # false turns it off; unset or null keeps the inbox's setting
+    # requireApply: false # a new inbox has it; unset or null keeps the inbox's setting
     # Inboxes only: false is for a queue behind an SNS filter on a header or the body.
     # waitForPredecessors: false # unset or null keeps the inbox's setting, which is true at first
     # Inboxes only: discard all other types. ["*"] takes all again; unset keeps the inbox's list.

@@ -16,7 +16,7 @@ const SHORT: [(&str, &[&str], &str); 14] = [
     ),
     ("check", &["queue-url", "route", "webhook"], "outbox check --route order=inbox:billing"),
     ("console", &["listen", "connect"], "outbox console --connect orders --connect billing,schema=inbox"),
-    ("migrate", &["inbox", "require-apply", "roles", "print"], "outbox migrate --inbox --require-apply --schema inbox"),
+    ("migrate", &["inbox", "require-apply", "roles", "print"], "outbox migrate --inbox --schema inbox"),
     (
         "adopt",
         &["dry-run", "aggregate-type", "aggregate-id", "event-type", "payload", "unsent", "mark"],

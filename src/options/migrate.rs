@@ -27,7 +27,7 @@ pub(crate) struct MigrateArgs {
     #[arg(long, conflicts_with_all = ["consumer", "order_guard"])]
     pub(crate) inbox: bool,
     /// With --inbox: a message is done only once its handler has committed `outbox_apply`, and none
-    /// behind it is applied before. The inbox keeps this until you pass `--require-apply=false`
+    /// behind it is applied before. A new inbox has this until you pass `--require-apply=false`
     #[arg(long, requires = "inbox", value_name = "BOOL", value_parser = boolean)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) require_apply: Option<bool>,

@@ -16,13 +16,16 @@ const LOG: &str = "ordered_outbox::migrate::inbox";
 
 /// PL/pgSQL that runs before the migrations.
 pub(super) const CHECK: &str = include_str!("inbox/check.sql");
-/// PL/pgSQL that runs after them.
-pub(super) const MARK: &str = include_str!("inbox/mark.sql");
+
+/// PL/pgSQL that runs after them. A new inbox requires `outbox_apply`, and an existing one keeps its setting.
+pub(super) fn mark() -> String {
+    format!(include_str!("inbox/complete.sql"), mark = include_str!("inbox/mark.sql"), require = requirement(true))
+}
 
 pub(crate) async fn install(pool: &PgPool) -> Result<Migrated, MigrateError> {
     execute(pool, CHECK).await?;
     let migrated = run(pool).await?;
-    execute(pool, &format!("LOCK outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;\n{CHECK}{MARK}")).await?;
+    execute(pool, &format!("LOCK outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;\n{CHECK}{}", mark())).await?;
     Ok(migrated)
 }
 

@@ -242,7 +242,8 @@ impl Store {
     }
 
     /// Like [`migrate`](Self::migrate), but installs an inbox. Give it a schema of its own with
-    /// [`Login::in_schema`](crate::store::Login::in_schema).
+    /// [`Login::in_schema`](crate::store::Login::in_schema). A new inbox
+    /// [requires `outbox_apply`](Self::require_apply).
     ///
     /// # Errors
     /// As [`migrate`](Self::migrate), or the schema has an outbox that is in use.

@@ -67,7 +67,8 @@ impl<'a> Script<'a> {
         }
     }
 
-    /// Makes [`inbox`](Self::inbox) set whether `outbox_apply` is required. `None` keeps the setting.
+    /// Makes [`inbox`](Self::inbox) set whether `outbox_apply` is required. With `None`, a new inbox requires it,
+    /// and an existing one keeps its setting.
     #[must_use]
     pub const fn require_apply(self, is_required: Option<bool>) -> Self {
         Self { requires_apply: is_required, ..self }
@@ -137,7 +138,7 @@ impl<'a> Script<'a> {
         let mut steps = vec![history::lock_and_restore(), apply];
         if is_inbox {
             steps.insert(1, inbox::CHECK.to_owned());
-            steps.push(inbox::MARK.to_owned());
+            steps.push(inbox::mark());
             steps.extend(self.requires_apply.map(|is_required| inbox::requirement(is_required).to_owned()));
             steps.extend(self.waits_for_predecessors.map(inbox::waiting));
             steps.extend(self.event_types.map(subscribe));

@@ -92,6 +92,7 @@ pub(crate) async fn inbox(database: &Database) -> Store {
     let url = database.url().to_owned();
     let inbox = Store::log_in_by(Login::new(move || Ok(url.clone())).in_schema("billing"), 2).await.unwrap();
     inbox.migrate_inbox().await.unwrap();
+    inbox.require_apply(false).await.unwrap();
     sql(&inbox, "SELECT setval('outbox_server', outbox_server_key()), setval('outbox_id_seq', 100)").await;
     sql(&inbox, "UPDATE public.outbox_identity SET source = 'shop'").await;
     inbox

@@ -34,10 +34,11 @@ impl Inbox {
         Self::connect(Database::with_inbox(postgres).await).await.with_known_ids().await
     }
 
-    /// Installs one in this database.
+    /// Installs one in this database. Like the others, it does not require `outbox_apply`.
     pub(crate) async fn of(database: Database) -> Self {
         let inbox = Self::connect(database).await;
         inbox.store.migrate_inbox().await.unwrap();
+        inbox.store.require_apply(false).await.unwrap();
         inbox.with_known_ids().await
     }
 

@@ -222,6 +222,35 @@ async fn the_database_refuses_done_without_a_record() {
 }
 
 #[tokio::test]
+async fn a_new_inbox_has_the_setting_however_it_was_made() {
+    let inbox = Inbox::new().await;
+    let run = |args: &[&str]| test_support::program::Outbox::on(&inbox.database).run(args).stdout;
+    let url = inbox.database.url().to_owned();
+    let login = ordered_outbox::store::Login::new(move || Ok(url.clone())).in_schema("by_library");
+
+    run(&["migrate", "--inbox", "--schema=by_command"]);
+    run(&["migrate", "--inbox", "--schema=waived", "--require-apply=false"]);
+    inbox.sql(&run(&["migrate", "--inbox", "--schema=by_script", "--print"])).await;
+    ordered_outbox::Store::log_in_by(login, 2).await.unwrap().migrate_inbox().await.unwrap();
+
+    let requiring = "SELECT tgrelid::regclass::text FROM pg_trigger WHERE tgname = 'outbox_require_apply' ORDER BY 1";
+    let requiring: Vec<String> = sqlx::query_scalar(requiring).fetch_all(inbox.store.pool()).await.unwrap();
+    assert_eq!(requiring, ["by_command.outbox", "by_library.outbox", "by_script.outbox"]);
+}
+
+#[tokio::test]
+async fn an_existing_inbox_does_not_get_the_setting_even_if_it_has_lost_its_mark() {
+    let inbox = Inbox::new().await;
+    inbox.sql(&inbox.ok("migrate --inbox --print")).await;
+    inbox.receive(&[crate::fixture::ours("a", 1)]).await;
+    inbox.sql("DROP TRIGGER outbox_inbox ON outbox").await;
+
+    inbox.ok("migrate --inbox");
+
+    assert!(!inbox.store.requires_apply().await.unwrap());
+}
+
+#[tokio::test]
 async fn the_setting_is_kept_until_it_is_turned_off() {
     for (postgres, _) in Postgres::all() {
         let inbox = Inbox::on(postgres).await;

@@ -31,6 +31,7 @@ impl Pair {
     pub(crate) async fn inbox() -> Self {
         let pair = Self::on(Postgres::Latest).await;
         pair.consumer.migrate_inbox().await.unwrap();
+        pair.consumer.require_apply(false).await.unwrap();
         pair
     }
 

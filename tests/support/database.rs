@@ -79,6 +79,7 @@ impl Database {
     }
 
     /// Like [`on`](Self::on), and with an inbox in the schema `ledger`, whose source all such databases share.
+    /// It does not require `outbox_apply`, since the handlers of most tests write no record.
     pub async fn with_inbox(postgres: Postgres) -> Self {
         Self::of_template(postgres, true).await
     }
@@ -180,6 +181,7 @@ async fn template(admin_url: &str, has_inbox: bool) -> String {
             let url = with_database(admin_url, &name);
             let inbox = Store::log_in_by(Login::new(move || Ok(url.clone())).in_schema("ledger"), 1).await.unwrap();
             inbox.migrate_inbox().await.unwrap();
+            inbox.require_apply(false).await.unwrap();
             sqlx::raw_sql(EMPTY_AUDIT_LOG).execute(inbox.pool()).await.unwrap();
             inbox.pool().close().await;
         }

@@ -26,7 +26,7 @@ class WithProgram(Applied):
 
     def inbox(self, schema: str = "billing") -> Program:
         inbox = self.program(schema)
-        inbox.run("migrate", "--inbox")
+        inbox.run("migrate", "--inbox", "--require-apply=false")
         return inbox
 
     def sending(self, module: str) -> list[str]:

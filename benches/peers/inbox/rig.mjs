@@ -43,7 +43,7 @@ export class Rig {
    */
   async inbox(concurrency, name = 'inbox', options = {}) {
     const { requireApply = true, program = this.#program } = options
-    const mode = requireApply ? ['--require-apply'] : []
+    const mode = [`--require-apply=${requireApply}`]
     const { database, env } = await this.#database(['--inbox', '--schema=billing', ...mode], program)
     const { port } = await this.#script('handler.mjs', { concurrency }, env)
     const { url, queue } = createQueue()

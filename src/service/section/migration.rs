@@ -84,9 +84,9 @@ impl PartMigration<'_> {
         if may_change_schema {
             self.complete_schema(&wanted).await;
         }
-        // In an existing inbox of another handler, the requirement could keep every message from finishing.
-        if is_new && wanted.requires_apply == Some(true) {
-            self.try_to(schema::require_apply(store, true).await);
+        // An existing inbox keeps its requirement, since this may be an old replica's file.
+        if is_new && wanted.requires_apply == Some(false) {
+            self.try_to(schema::require_apply(store, false).await);
         }
         // Only a file that has the key changes it, so an older one without it leaves a newer one's choice.
         if let Some(is_waiting) = wanted.waits_for_predecessors.filter(|_| part.has_setting("wait-for-predecessors")) {

@@ -45,7 +45,9 @@ async fn panels_count_each_outbox_once_and_inboxes_apart() {
     }
     let (first, second) = (gated(&[("a", "e"), ("b", "e")]).await, gated(&[("c", "e")]).await);
     let (queue, billing) = (Queue::fifo().await, Database::unmigrated(Postgres::Latest).await);
-    billing.store().await.migrate_inbox().await.unwrap();
+    let inbox = billing.store().await;
+    inbox.migrate_inbox().await.unwrap();
+    inbox.require_apply(false).await.unwrap();
     let receive = ["receive", "--to=stdout", "--sample-interval=100ms", "--queue-url", queue.url()];
     let running = [
         ("shard-1", Running::start(&first, queue.url()).await),
