@@ -7,7 +7,8 @@ use serde::Serialize;
 
 use crate::model::outcome::Trouble;
 use crate::model::target::HoldKind;
-use crate::store::{Store, StoreError, failed};
+use crate::store::{Store, StoreError, failed, has_sqlstate};
+use crate::transport::lines::{FILE_PREFIX, STDOUT};
 
 pub(crate) mod agreement;
 pub(crate) mod identity;
@@ -128,6 +129,18 @@ pub(crate) async fn known(store: &Store, kind: HoldKind, name: &str) -> Result<V
     known.map_err(failed("search for similar names"))
 }
 
+/// The queues, topics, inboxes and handlers that would miss a message which is only printed (P1). They are known
+/// while no dispatcher runs, too. It also works before a migration.
+pub(crate) async fn real_destinations(store: &Store) -> Result<Vec<String>, StoreError> {
+    const UNDEFINED_TABLE: &str = "42P01";
+
+    let query = sqlx::query_file_scalar!("src/registry/sql/real_destinations.sql", DEV_OWNER, STDOUT, FILE_PREFIX);
+    match query.fetch_all(store.executor()).await {
+        Err(error) if has_sqlstate(&error, &[UNDEFINED_TABLE]) => Ok(Vec::new()),
+        found => found.map_err(failed("list the destinations")),
+    }
+}
+
 /// Records the destinations of `dispatcher`, and deletes those that no dispatcher reports any more.
 pub(crate) async fn record_names(
     store: &Store,
@@ -137,7 +150,7 @@ pub(crate) async fn record_names(
     let failed = failed("record destinations");
     let (kinds, names): (Vec<_>, Vec<_>) =
         names.iter().map(|(kind, name)| (kind.as_str().to_owned(), name.clone())).unzip();
-    let query = sqlx::query_file!("src/registry/sql/destinations_known.sql", &kinds, &names, dispatcher);
+    let query = sqlx::query_file!("src/registry/sql/destinations_known.sql", &kinds, &names, dispatcher, DEV_OWNER);
     query.execute(store.executor()).await.map_err(&failed)?;
     let forgotten = sqlx::query_file!("src/registry/sql/destinations_forgotten.sql");
     forgotten.execute(store.executor()).await.map_err(&failed)?;

@@ -38,7 +38,7 @@ pub(crate) struct RoutingArgs {
     #[arg(value_parser = routes)]
     route: Vec<RouteList>,
     /// For development and tests: append messages as JSON lines to `stdout` or a file. They count as
-    /// sent, and reach no queue or topic
+    /// sent, so it is refused where messages have had a real destination
     #[arg(long, value_name = "stdout|FILE", value_parser = to)]
     to: Option<To>,
     /// The handler is embedded in a Rust application, which dispatches to it. This process only receives,

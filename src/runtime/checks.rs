@@ -358,7 +358,26 @@ impl Setup {
         tokio::time::timeout(MISMATCH_TIMEOUT, Box::pin(check)).await.ok()?
     }
 
+    /// Whether `--to` would take messages away from real consumers (P1).
+    async fn diversion(&self, store: &Store) -> Option<String> {
+        if !matches!(self.target, Some(DeliveryTarget::Lines(_))) {
+            return None;
+        }
+        match registry::real_destinations(store).await {
+            Ok(names) if names.is_empty() => None,
+            Ok(names) => Some(format!(
+                "these messages go to {}, and --to would mark them as sent without delivering them: use a database \
+                 that is only for tests, or read a message with `outbox show`",
+                names.join(", ")
+            )),
+            Err(error) => Some(error.to_string()),
+        }
+    }
+
     async fn misplaced_option(&self, store: &Store) -> Option<String> {
+        if let Some(finding) = self.diversion(store).await {
+            return Some(finding);
+        }
         if !detect(store).await.ok()? {
             return self.inflow.is_some().then(|| ReceiverError::NotAnInbox.to_string());
         }

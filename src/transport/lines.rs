@@ -19,6 +19,12 @@ use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::validation::{MAX_BYTES, has_surrogate_escape, preflight};
 
+/// The name of standard output as a destination.
+pub(crate) const STDOUT: &str = "stdout";
+
+/// Starts the name of a file as a destination, so that it is never taken for a real consumer.
+pub(crate) const FILE_PREFIX: &str = "file:";
+
 /// Writes one JSON object per message, after applying the validation rules of SQS.
 ///
 /// The keys are `id`, `aggregate_id`, `aggregate_type`, `event_type`, `created_at`, `headers` and
@@ -52,7 +58,7 @@ impl LinePublisher {
     /// # Errors
     /// Standard output is not open.
     pub fn to_stdout() -> io::Result<Self> {
-        Ok(Self::to("stdout", io::stdout().as_fd().try_clone_to_owned()?.into()))
+        Ok(Self::to(STDOUT, io::stdout().as_fd().try_clone_to_owned()?.into()))
     }
 
     /// Appends to a file, creating it if necessary.
@@ -61,7 +67,8 @@ impl LinePublisher {
     /// The file cannot be opened or created.
     pub fn to_file(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().append(true).create(true).open(path)?;
-        Ok(Self::to(&path.to_string_lossy(), file))
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        Ok(Self::to(&format!("{FILE_PREFIX}{name}"), file))
     }
 
     fn to(name: &str, file: File) -> Self {

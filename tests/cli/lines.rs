@@ -75,19 +75,26 @@ async fn lines_and_a_queue_are_not_both_asked_for_and_what_cannot_be_written_is_
 }
 
 #[tokio::test]
-async fn who_takes_messages_away_from_a_queue_is_warned() {
-    let database = Database::new().await;
-    execute(
-        &database.store().await,
-        "INSERT INTO outbox_destination (kind, name, reported_by) VALUES ('queue', 'orders.fifo', 'x')",
-    )
-    .await;
-    let ran = Outbox::on(&database).run(&["run", "--drain", "--log=warn", "--to=stdout"]);
-    assert!(
-        ran.stderr.contains("these destinations will not receive them") && ran.stderr.contains("orders.fifo"),
-        "{ran}"
-    );
-    assert_eq!(ran.stdout, "");
+async fn an_outbox_with_a_real_consumer_is_refused_while_its_dispatcher_is_stopped() {
+    let (database, handler) = (Database::new().await, test_support::handler::Handler::start());
+    let store = database.store().await;
+    assert_eq!(Outbox::on(&database).run(&["run", "--drain", "--webhook", &handler.url()]).code, 0);
+    seed(&store, &[("order-1", "a")]).await;
+
+    for command in [&["run", "--drain", "--to=stdout"][..], &["run", "--listen=off", "--to=stdout"]] {
+        let ran = Outbox::on(&database).run(command);
+        assert!(ran.code == 2 && ran.stderr.contains("use a database that is only for tests"), "{ran}");
+    }
+    assert_eq!(rows(&store).await[0].1, "pending");
+}
+
+#[tokio::test]
+async fn an_earlier_file_or_standard_output_is_no_real_consumer() {
+    let (database, first, second) = (Database::new().await, TempFile::new(""), TempFile::new(""));
+    for to in [first.path(), "stdout", second.path()] {
+        let ran = Outbox::on(&database).run(&["run", "--drain", "--to", to]);
+        assert_eq!(ran.code, 0, "{ran}");
+    }
 }
 
 /// P7
@@ -104,7 +111,7 @@ async fn a_full_disk_costs_no_message_and_no_attempt() {
             .await
             .unwrap()
             .iter()
-            .any(|found| found.name == "full" && found.error.contains("No space left"))
+            .any(|found| found.name == "file:full" && found.error.contains("No space left"))
     })
     .await;
     eventually("nothing is in flight", || async {

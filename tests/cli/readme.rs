@@ -1,6 +1,6 @@
 //! The README's commands and its query work as they are written.
 
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::Stdio;
 
 use tempfile::TempDir;
@@ -23,7 +23,8 @@ fn shell_blocks() -> [String; 3] {
 
 /// A checkout as `make demo` leaves it, but with the test's database.
 fn checkout(database: &Database) -> TempDir {
-    let folder = TempDir::new().unwrap();
+    // For root, the PostgreSQL of `outbox dev` runs as another user.
+    let folder = tempfile::Builder::new().permissions(std::fs::Permissions::from_mode(0o755)).tempdir().unwrap();
     for name in ["localstack", "target/debug"] {
         std::fs::create_dir_all(folder.path().join(name)).unwrap();
     }
@@ -53,6 +54,7 @@ async fn the_commands_deliver_an_orders_messages_in_order() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn outbox_dev_then_prints_a_new_message_in_the_same_shell() {
     let database = Database::unmigrated(test_support::Postgres::Latest).await;
     let queue = Queue::fifo().await;
@@ -62,8 +64,14 @@ async fn outbox_dev_then_prints_a_new_message_in_the_same_shell() {
     let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines();
     let mut next = async || tokio::time::timeout(STALL_TIMEOUT, lines.next_line()).await.unwrap().unwrap().unwrap();
     while !next().await.starts_with("ready") {}
-    seed(&database.store().await, &[("order-43", "OrderShipped")]).await;
+
+    let url = std::fs::read_to_string(checkout.path().join(".outbox/database-url")).unwrap();
+    seed(&ordered_outbox::Store::connect(url.trim(), 1).await.unwrap(), &[("order-43", "OrderShipped")]).await;
     while !next().await.contains("OrderShipped") {}
+
+    // A kill would leave its server running.
+    Command::new("kill").args(["-INT", &dev.id().unwrap().to_string()]).status().await.unwrap();
+    dev.wait().await.unwrap();
 }
 
 #[tokio::test]

@@ -131,7 +131,8 @@ async fn an_aggregate_moves_to_another_queue_in_order() {
 async fn a_drain_fails_on_a_lasting_route_conflict() {
     let (database, queue) = (Database::new().await, Queue::fifo().await);
     let _running = Running::start(&database, queue.url()).await;
-    let ran = Outbox::on(&database).run(&[&SHORT_DRAIN[..], &["--to=stdout"]].concat());
+    let other = Queue::fifo().await;
+    let ran = Outbox::on(&database).with_aws().run(&[&SHORT_DRAIN[..], &["--queue-url", other.url()]].concat());
     assert!(ran.code == 1 && ran.stderr.contains("the drain cannot finish: dispatcher "), "{ran}");
 }
 

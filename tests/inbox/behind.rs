@@ -141,7 +141,7 @@ async fn a_route_for_another_type_drops_no_consumer() {
 #[tokio::test]
 async fn check_warns_that_another_destination_would_overtake_debts() {
     let shop = Shop::with_debts().await;
-    assert_has(&findings(&shop, "run --to=stdout"), "new messages overtake the owed ones");
+    assert_has(&findings(&shop, "run --webhook=http://127.0.0.1:1"), "new messages overtake the owed ones");
 }
 
 #[tokio::test]

@@ -366,6 +366,44 @@ async fn it_migrates_nothing_beside_an_older_program() {
     assert_eq!(sqlx::query_scalar::<_, i64>(version).fetch_one(older.pool()).await.unwrap(), 11);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
+async fn it_refuses_the_outbox_of_a_stopped_service_before_it_changes_anything() {
+    test_support::run_alone();
+    let (database, handler) = (Database::new().await, Handler::start());
+    assert_eq!(Outbox::on(&database).run(&["run", "--drain", "--webhook", &handler.url()]).code, 0);
+    enqueue(database.url(), "Paid").await;
+
+    assert_has(&refused(&database, &[]), "unset DATABASE_URL");
+
+    let unchanged = "SELECT FROM outbox WHERE status = 'pending' AND to_regnamespace('inbox') IS NULL";
+    assert_eq!(test_support::execute(&database.store().await, unchanged).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
+async fn it_refuses_to_print_an_inbox_that_a_service_has_handled_since() {
+    const PAID: EventType<Value> = EventType::new("order", "Paid");
+
+    async fn book(_: Event<Value>, _: &mut Tx<'_>) -> Result<(), HandlerError> {
+        Ok(())
+    }
+
+    test_support::run_alone();
+    let (folder, database) = (project(), Database::new().await);
+    Dev::start(folder.path(), Some(database.url()), &[]).await.interrupt().await;
+
+    let pool = PgPool::connect(database.url()).await.unwrap();
+    let has_reported = || async {
+        let reported = "SELECT FROM inbox.outbox_destination WHERE kind = 'queue' AND reported_by <> 'outbox dev'";
+        !pool.fetch_all(reported).await.unwrap().is_empty()
+    };
+    Service::new("billing", pool.clone()).on(PAID, book).run(eventually("it has run", has_reported)).await.unwrap();
+    pool.close().await;
+
+    assert_has(&refused(&database, &[]), "the messages in schema inbox");
+}
+
 const OTHER_LEASE: &str = "INSERT INTO outbox_destination (kind, name, reported_by, routes, routes_until)
     VALUES ('dispatcher', 'key', 'embedded-1', '{}', now() + interval '1 hour')";
 

@@ -28,7 +28,7 @@ async fn every_command_reports_a_contradiction() {
         let ledger = contradicted(act).await;
         assert_eq!(ledger.contradictions(), [(101, effect.into())]);
         assert_eq!(ledger.inbox.run("show shop/1 --json").json()["received"]["effect"], effect);
-        assert_has(&ledger.inbox.ok("check --to stdout"), "response and record disagree");
+        assert_has(&ledger.inbox.ok("check --embedded-handler"), "response and record disagree");
         ledger.exports(&format!("outbox_contradicted_messages{{kind=\"{effect}\"}} 1")).await;
         ledger.inbox.ok("purge --older-than=0s");
         assert_eq!(ledger.inbox.each("id").await, ["101"]);
@@ -100,7 +100,7 @@ async fn a_handler_without_records_keeps_working() {
     ledger.receive("a", &[1, 2]).await;
     ledger.reaches(&["done", "done"]).await;
     assert_eq!((ledger.requests(), ledger.contradictions()), (vec![1, 2], vec![]));
-    for command in ["status", "verify", "check --to stdout"] {
+    for command in ["status", "verify", "check --embedded-handler"] {
         assert_has(&ledger.inbox.ok(command), "not verified");
     }
 }

@@ -355,5 +355,5 @@ async fn a_plain_login_is_warned_of_a_standby_until_it_is_synchronous() {
 
     administrator.execute("ALTER SYSTEM SET synchronous_standby_names = '*'").await.unwrap();
     administrator.execute("SELECT pg_reload_conf()").await.unwrap();
-    eventually("it is protected", || async { !check(&["--to=stdout"]) }).await;
+    eventually("it is protected", || async { !check(&["--route=order=inbox:inbox"]) }).await;
 }

@@ -191,10 +191,11 @@ async fn run(
     };
 
     let warnings = std::mem::take(&mut plan.warnings);
-    let installing = Pipeline::install(plan, login, args.publish_timeout.0, args.chaos, report.clone());
+    let is_own_server = welcome.database_url.is_some();
+    let installing = Pipeline::install(plan, login, is_own_server, args.publish_timeout.0, args.chaos, report.clone());
     let Some(pipeline) = stop.run_until_cancelled(installing).await else { return Ok(()) };
     let mut pipeline = pipeline.map_err(|error| match error.downcast_ref() {
-        Some(cause @ StoreError::Connect { .. }) if welcome.database_url.is_none() => {
+        Some(cause @ StoreError::Connect { .. }) if !is_own_server => {
             anyhow!("{cause}; or unset DATABASE_URL, and `outbox dev` starts a PostgreSQL of its own")
         }
         _ => error,

@@ -7,7 +7,7 @@ use futures::future::OptionFuture;
 use humantime::format_duration;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::info;
 
 use crate::cli::output::Output;
 use crate::cli::signals;
@@ -15,21 +15,19 @@ use crate::dispatcher::Summary;
 use crate::display::consumers::lag;
 use crate::display::text::messages;
 use crate::inbox::Received;
+use crate::inspect;
 use crate::inspect::behind::Behind;
 use crate::inspect::stats::Left;
 use crate::model::listen::Listen;
-use crate::model::target::HoldKind;
 use crate::monitor::Monitor;
 use crate::options::run::Job;
-use crate::publisher::Publisher as _;
 use crate::runtime::checks::problems;
-use crate::runtime::part::{Connections, Part, Totals};
+use crate::runtime::part::{Part, Totals};
 use crate::runtime::setup::{DeliveryTarget, Inflow, Setup, To};
 use crate::runtime::start::{self, Waiting};
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::Health;
 use crate::transport::lines::LinePublisher;
-use crate::{inspect, registry};
 
 pub(crate) mod listen;
 
@@ -76,9 +74,6 @@ pub(crate) async fn dispatch(
 
     let (connections, health, lines) = (part.connections.clone(), part.health.clone(), part.lines.clone());
     announce(&setup, &part, address).await;
-    if lines.is_some() {
-        warn_of_queues(&connections).await;
-    }
     if let Some(monitor) = monitor {
         monitor.watch(health.clone(), connections.store.clone());
     }
@@ -206,17 +201,6 @@ async fn announce(setup: &Setup, Part { connections, source, config, .. }: &Part
             info!(target: LOG, queue = subscription.name(), group = subscription.group(source), "receiving");
         }
         None => {}
-    }
-}
-
-/// On a live outbox, `--to` diverts messages from its consumers.
-async fn warn_of_queues(Connections { store, clients }: &Connections) {
-    let own = clients.destinations();
-    let mut queues = registry::known(store, HoldKind::Queue, "").await.unwrap_or_default();
-    queues.retain(|queue| own.iter().all(|own| own.label() != queue));
-    if !queues.is_empty() {
-        let queues = queues.join(",");
-        warn!(target: LOG, queues, "messages written here count as sent: these destinations will not receive them");
     }
 }
 

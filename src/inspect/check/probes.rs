@@ -189,7 +189,7 @@ fn dispatcher() -> Vec<Probe> {
         run("sample", query_file!("src/inspect/sql/sample_take.sql", None::<f64>, EPOCH, EPOCH)),
         explain("record the sample", query_file!("src/inspect/sql/sample_record.sql", 0)),
         explain("schedule a purge", query_file!("src/dispatcher/sql/purge_turn.sql", 0.0)),
-        run("record destinations", query_file!("src/registry/sql/destinations_known.sql", NO_TEXTS, NO_TEXTS, "")),
+        run("record destinations", query_file!("src/registry/sql/destinations_known.sql", NO_TEXTS, NO_TEXTS, "", "")),
         explain("expire destinations", query_file!("src/registry/sql/destinations_forgotten.sql")),
         explain("record an outage", query_file!("src/registry/sql/trouble_found.sql", "", "", "", "", "", 0.0, 0.0)),
         run("end an outage", query_file!("src/registry/sql/trouble_over.sql", "", "", "")),

@@ -21,7 +21,6 @@ use crate::inspect::stats::Left;
 use crate::model::backoff::Backoff;
 use crate::model::config::{DispatcherConfig, MIN_LEASE};
 use crate::model::outcome::Patience;
-use crate::model::target::HoldKind;
 use crate::publisher::{Destination, Routes};
 use crate::registry::DEV_OWNER;
 use crate::registry::lease::RouteLease;
@@ -106,10 +105,11 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    /// Migrates all schemas, unless other dispatchers use a database. `login` leads to that of a service.
+    /// Migrates all schemas, unless a database is in real use. `login` leads to that of a service.
     pub(super) async fn install(
         plan: DevPlan,
         login: impl Fn(Option<&str>) -> Login,
+        is_own_server: bool,
         publish_timeout: Duration,
         has_chaos: bool,
         report: Report,
@@ -130,17 +130,10 @@ impl Pipeline {
 
         let mut pipeline = Self { outboxes, inboxes, publish_timeout, has_chaos, installed: Vec::new(), report };
         pipeline.ensure_unused(began).await?;
-        pipeline.migrate().await?;
-
-        for (outbox, plan) in pipeline.outboxes.iter().filter(|(_, plan)| plan.service.is_none()) {
-            let mut others = registry::known(&outbox.store, HoldKind::Queue, "").await?;
-            others.retain(|name| plan.routes.iter().flat_map(Routes::places).all(|own| own != name));
-            if !others.is_empty() {
-                let others = others.join(", ");
-                outbox.report.warning(&format!("this outbox has sent to {others}, which will not get these messages"));
-            }
+        if !is_own_server {
+            pipeline.ensure_no_real_consumer().await?;
         }
-
+        pipeline.migrate().await?;
         Ok(pipeline)
     }
 
@@ -174,6 +167,24 @@ impl Pipeline {
             if schema::check_schema(&part.store).await.is_ok() {
                 ensure_alone(&part.foreign_leases().await?)?;
             }
+        }
+        Ok(())
+    }
+
+    /// A service that is stopped has no lease, but still needs its messages (P1).
+    async fn ensure_no_real_consumer(&self) -> anyhow::Result<()> {
+        let sending = self.outboxes.iter().map(|(outbox, plan)| (outbox, plan.routes.as_ref()));
+        let printing = self.inboxes.iter().filter(|(_, plan)| plan.webhook.is_none()).map(|(inbox, _)| (inbox, None));
+
+        for (Part { store, database, schema, .. }, routes) in sending.chain(printing) {
+            let mut missed = registry::real_destinations(store).await?;
+            missed.retain(|name| routes.into_iter().flat_map(Routes::places).all(|served| served != name));
+            ensure!(
+                missed.is_empty(),
+                "the messages in schema {schema} of database {database} go to {}, and `outbox dev` would mark them \
+                 as done without delivering them there: unset DATABASE_URL, and it starts a PostgreSQL of its own",
+                missed.join(", ")
+            );
         }
         Ok(())
     }
