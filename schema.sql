@@ -3680,7 +3680,7 @@ AS $function$
 BEGIN
     RETURN pg_sequence_last_value(server) IS DISTINCT FROM
         (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
-        + messages::oid::bigint + hashtext(current_database()::text COLLATE "C");
+        + messages::oid::bigint + hashtext(pg_relation_filepath(server) COLLATE "C");
 END
 $function$;
 
@@ -3889,18 +3889,12 @@ CREATE OR REPLACE FUNCTION outbox_leave_route(consumer integer, type_name text, 
  RETURNS void
  LANGUAGE plpgsql
 AS $function$
-DECLARE
-    leaving outbox_direct_consumer;
 BEGIN
-    SELECT * INTO leaving FROM outbox_direct_consumer AS c WHERE c.id = consumer FOR UPDATE;
+    -- The lock keeps outbox_end_catch_up from clearing the mark meanwhile.
+    PERFORM FROM outbox_direct_consumer AS c WHERE c.id = consumer FOR UPDATE;
     UPDATE outbox_direct_route AS r SET is_routed = false, unlisted_since = coalesce(r.unlisted_since, now())
-    WHERE (r.consumer_id, r.aggregate_type) = (consumer, type_name)
-      AND (r.is_declared OR leaving.behind_since IS NOT NULL);
-    IF FOUND THEN
-        UPDATE outbox_direct_consumer AS c SET behind_since = coalesce(c.behind_since, now()) WHERE c.id = consumer;
-    ELSE
-        PERFORM outbox_forget_routes(consumer, ARRAY[type_name], dispatcher, 'it is no longer on the route');
-    END IF;
+    WHERE (r.consumer_id, r.aggregate_type) = (consumer, type_name);
+    UPDATE outbox_direct_consumer AS c SET behind_since = coalesce(c.behind_since, now()) WHERE c.id = consumer;
 END
 $function$;
 
@@ -6211,7 +6205,7 @@ CREATE OR REPLACE FUNCTION outbox_server_key()
 AS $function$
 BEGIN
     RETURN (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
-        + 'outbox'::regclass::oid::bigint + hashtext(current_database()::text COLLATE "C");
+        + 'outbox'::regclass::oid::bigint + hashtext(pg_relation_filepath('outbox_server') COLLATE "C");
 END
 $function$;
 

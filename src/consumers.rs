@@ -11,8 +11,8 @@
 //! That trigger, `outbox_record_routes`, refuses an older dispatcher whose route has an inbox that is
 //! behind, and `outbox_fall_behind` refuses while such a dispatcher runs. So it cannot overtake a debt.
 //!
-//! An inbox that is owed nothing leaves the record with its route, unless an operator has added it.
-//! That is how 0.5.0 removes a consumer, and keeping the inbox would stop the purge.
+//! An inbox that leaves its route stays in the record, and is owed what it misses, since a rollback looks
+//! just like a removal. Only an operator removes it.
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;

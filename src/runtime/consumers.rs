@@ -76,7 +76,7 @@ fn check_joining(recorded: &[Consumer], routes: &RouteTable) -> Vec<Check> {
     checks
 }
 
-/// Warns if the routes lack a consumer. Whether it then stays recorded is as `outbox_leave_route` decides.
+/// Warns if the routes lack a consumer, which stays recorded.
 fn check_dropped(consumer: &Consumer, backlog: Backlog, routes: &RouteTable) -> Option<Check> {
     let is_dropped = |route: &&ConsumerRoute| destinations(routes, route).iter().any(|to| !has_inbox(to, consumer));
     let dropped: Vec<_> = consumer.routes.iter().filter(is_dropped).collect();
@@ -86,14 +86,6 @@ fn check_dropped(consumer: &Consumer, backlog: Backlog, routes: &RouteTable) -> 
 
     let inbox = &consumer.inbox;
     let names = types(dropped.iter().map(|route| route.aggregate_type.as_deref()));
-
-    if consumer.behind_since.is_none() && !dropped.iter().any(|route| route.is_declared) {
-        let finding = format!(
-            "these routes no longer send {names} to {inbox}, which ends it as a consumer. If it is to return, keep \
-             it on the route and hold it instead, or it misses what is sent meanwhile"
-        );
-        return Some(Check::new("former consumer", State::Warning, finding));
-    }
 
     let remove = removal(consumer, &dropped);
     let owed = owed(backlog);

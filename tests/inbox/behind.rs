@@ -22,8 +22,7 @@ async fn with_new_consumer() -> Shop {
 fn findings(shop: &Shop, drain: &str) -> String {
     let report = shop.run(&drain.replacen("run", "check --json", 1)).json();
     let checks = report["checks"].as_array().unwrap().iter();
-    let own = checks
-        .filter(|check| ["inbox behind", "new consumer", "former consumer"].iter().any(|name| check["name"] == *name));
+    let own = checks.filter(|check| ["inbox behind", "new consumer"].iter().any(|name| check["name"] == *name));
     let lines = own.map(|check| [&check["state"], &check["finding"]].map(|it| it.as_str().unwrap()).join(": "));
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -117,10 +116,10 @@ async fn check_and_run_warn_of_a_route_without_an_added_consumer() {
 }
 
 #[tokio::test]
-async fn check_warns_that_an_inbox_off_its_route_is_no_consumer() {
+async fn check_says_how_to_remove_an_inbox_that_is_off_its_route() {
     let shop = Shop::new().await;
     shop.ok(BOTH);
-    assert_has(&findings(&shop, NEAR), "warning: these routes no longer send order to inbox:ledger@bank");
+    assert_has(&findings(&shop, NEAR), "If it is retired, deploy and run `outbox consumer remove");
 }
 
 #[tokio::test]

@@ -140,15 +140,43 @@ async fn mistakes_add_nothing() {
     assert_eq!(listed(&shop, "inbox"), json!([]));
 }
 
-/// As in 0.5.0.
+/// P12
 #[tokio::test]
-async fn an_inbox_that_is_owed_nothing_leaves_with_its_route() {
+async fn an_inbox_that_was_only_on_the_route_misses_nothing_in_a_rollback() {
     let shop = Shop::new().await;
     shop.ok(BOTH);
     seed(&shop.outbox, &[("a", "Packed")]).await;
     shop.ok(NEAR);
+    shop.ok("purge --older-than=0s");
+
+    seed(&shop.outbox, &[("a", "Sent")]).await;
+    shop.ok(BOTH);
+
+    assert_eq!(shop.stored().await, ["Placed Paid Packed Sent"; 2]);
+}
+
+#[tokio::test]
+async fn an_inbox_that_has_left_its_route_is_a_consumer_until_it_is_removed() {
+    let shop = Shop::new().await;
+    shop.ok(BOTH);
+    shop.ok(NEAR);
+    assert_eq!(listed(&shop, "inbox"), json!(["inbox:ledger", "inbox:ledger@bank"]));
+
+    shop.ok(REMOVE);
+
     assert_eq!(listed(&shop, "inbox"), json!(["inbox:ledger"]));
-    assert_eq!(audit(&shop).await, ["remove inbox:ledger@bank it is no longer on the route"]);
+    assert_eq!(audit(&shop).await, ["remove inbox:ledger@bank retired"]);
+}
+
+#[tokio::test]
+async fn an_inbox_that_has_left_one_route_still_gets_its_other_types() {
+    let shop = Shop::new().await;
+    shop.ok(&format!("{BOTH} --route=card=inbox:ledger+inbox:ledger@bank"));
+    seed(&shop.outbox, &[("a", "Sent")]).await;
+
+    shop.ok(&format!("{BOTH} --route=card=inbox:ledger"));
+
+    assert_eq!(shop.stored().await, ["Placed Paid Sent"; 2]);
 }
 
 #[tokio::test]

@@ -63,6 +63,10 @@ impl Chain {
         self.orders.ok(&format!("consumer add {ROUTE} --aggregate-type order --from {from} --reason new --yes")).await;
     }
 
+    async fn remove_billing(&self) {
+        self.orders.ok(&format!("consumer remove {ROUTE} --reason retired --yes")).await;
+    }
+
     async fn hold_billing(&self) {
         self.orders.ok(&format!("hold --queue {ROUTE} --reason restore")).await;
     }
@@ -86,11 +90,12 @@ async fn joined_by_a_resend() -> Chain {
     chain
 }
 
-/// Billing was off its route for order 3, which made the outbox forget it. It has lost all but order 1.
+/// Billing was off its route for order 3, and was removed meanwhile. It has lost all but order 1.
 async fn off_its_route_for_a_while() -> Chain {
     let chain = Chain::new().await;
     chain.send(BOTH, 1..=2).await;
     chain.send(OTHER, 3..=3).await;
+    chain.remove_billing().await;
     chain.send(BOTH, 4..=4).await;
     chain.lose_after("ledger", 1).await;
     chain
@@ -179,6 +184,7 @@ async fn an_inbox_that_is_forgotten_and_still_off_its_route_is_a_question() {
     let chain = Chain::new().await;
     chain.send(BOTH, 1..=2).await;
     chain.send(OTHER, 3..=3).await;
+    chain.remove_billing().await;
     chain.lose_after("ledger", 1).await;
     assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["unclear"]));
     assert_eq!(numbers(&chain.billing, INBOX).await, [1]);

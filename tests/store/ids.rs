@@ -10,6 +10,9 @@ use test_support::{Database, Postgres, eventually, execute, insert, message, see
 /// The first number that programs in JavaScript may mistake for another one.
 const TOO_LARGE: MessageId = 1 << 53;
 
+/// The schema of 0.9.0, whose key of the server has the database's name in place of its oid.
+const RELEASED: i64 = 52;
+
 /// What a promoted standby, a restored backup or a restored dump brings with it: the mark of another server.
 async fn arrive_on_another_server(store: &Store) {
     execute(store, "SELECT setval('outbox_server', 1)").await;
@@ -19,6 +22,78 @@ async fn arrive_on_another_server(store: &Store) {
 async fn now(store: &Store) -> MessageId {
     let now = "SELECT (date_part('epoch', clock_timestamp()) * 1000000)::bigint";
     sqlx::query_scalar(now).fetch_one(store.pool()).await.unwrap()
+}
+
+/// Renames a copy with this version of the schema into the place of its original, migrates it, and returns its
+/// first id.
+async fn first_id_of_a_renamed_copy(version: i64) -> MessageId {
+    let original = Database::unmigrated(Postgres::Latest).await;
+    let store = at_version(&original, version).await;
+    store.pool().close().await;
+    let copy = original.copy().await;
+
+    let mut admin = PgConnection::connect(&Postgres::Latest.url()).await.unwrap();
+    let (original_name, copy_name) = (original.name(), copy.name());
+    for step in [
+        format!("DROP DATABASE {original_name} WITH (FORCE)"),
+        format!("ALTER DATABASE {copy_name} RENAME TO {original_name}"),
+    ] {
+        admin.execute(sqlx::AssertSqlSafe(step)).await.unwrap();
+    }
+
+    let store = original.store().await;
+    store.migrate().await.unwrap();
+    seed(&store, &[("a", "e")]).await[0]
+}
+
+/// An outbox that knows its server, and whose next id is 1.
+async fn at_version(database: &Database, version: i64) -> Store {
+    let store = Store::connect(database.url(), 2).await.unwrap();
+    test_support::migrate_to(&store, version).await;
+    execute(&store, "SELECT setval('outbox_server', outbox_server_key()), setval('outbox_id_seq', 1, false)").await;
+    store
+}
+
+#[tokio::test]
+async fn ids_jump_in_a_copy_that_has_taken_the_name_of_its_original_even_before_the_upgrade() {
+    for version in [RELEASED, ordered_outbox::migrate::known_version()] {
+        assert!(first_id_of_a_renamed_copy(version).await > 1_000_000, "at version {version}");
+    }
+}
+
+#[tokio::test]
+async fn an_upgrade_does_not_look_like_another_server() {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    let store = at_version(&database, RELEASED).await;
+
+    store.migrate().await.unwrap();
+
+    assert_eq!(seed(&store, &[("a", "e")]).await, [1]);
+    assert_eq!(execute(&store, "SELECT WHERE outbox_intact_since() = pg_postmaster_start_time()").await, 1);
+}
+
+#[tokio::test]
+async fn an_upgrade_does_not_hide_another_server() {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    let store = at_version(&database, RELEASED).await;
+    arrive_on_another_server(&store).await;
+
+    store.migrate().await.unwrap();
+
+    assert!(seed(&store, &[("a", "e")]).await[0] > 1_000_000);
+}
+
+#[tokio::test]
+async fn an_upgrade_that_is_rolled_back_leaves_the_server_known() {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    let store = at_version(&database, RELEASED).await;
+
+    let mut tx = store.pool().begin().await.unwrap();
+    let upgrade = ordered_outbox::migrate::Script::new(None, false).outbox(false, None);
+    tx.execute(sqlx::AssertSqlSafe(upgrade)).await.unwrap();
+    tx.rollback().await.unwrap();
+
+    assert_eq!(execute(&store, "SELECT WHERE NOT outbox_is_other_server('outbox_server', 'outbox')").await, 1);
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ LANGUAGE plpgsql AS $$
 BEGIN
     RETURN pg_sequence_last_value(server) IS DISTINCT FROM
         (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
-        + messages::oid::bigint + hashtext(current_database()::text COLLATE "C");
+        + messages::oid::bigint + hashtext(pg_relation_filepath(server) COLLATE "C");
 END
 $$;
 

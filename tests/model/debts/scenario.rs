@@ -18,7 +18,7 @@ pub(super) enum Joins {
     Before,
     /// `outbox consumer add`, with all retained messages.
     WithHistory,
-    /// It appears on a leased route, and is forgotten if it leaves while it is not behind.
+    /// It appears on a leased route, without an operator.
     ByLease,
 }
 
