@@ -1,6 +1,5 @@
 //! How the commands, the console and `outbox.toml` parse what an operator types.
 
-pub(crate) mod encoding;
 #[cfg(feature = "cli")]
 pub(crate) mod message_ref;
 #[cfg(feature = "cli")]

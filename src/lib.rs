@@ -177,6 +177,8 @@
 
 mod binary;
 mod database_error;
+#[cfg(any(feature = "config-file", feature = "webhook"))]
+mod encoding;
 pub mod enqueue;
 pub mod message;
 pub mod service;

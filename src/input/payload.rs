@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
 
-use super::encoding::decoded;
+use crate::encoding::decoded;
 
 /// Longest file, and longest line of `enqueue --stdin`. SQS takes 1 MiB; JSON may spell it with blanks and escapes that
 /// PostgreSQL takes out.
@@ -47,5 +47,5 @@ fn read(what: &str, path: &Path) -> anyhow::Result<String> {
         bail!("the {what} in {place} is longer than {} MiB: the SQS limit is 1 MiB", MAX_BYTES >> 20);
     }
     let text = decoded(&bytes).map_err(|reason| anyhow!("the {what} in {place} {reason}"))?;
-    Ok(text.to_owned())
+    Ok(text.into_owned())
 }

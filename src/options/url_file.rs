@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use crate::input::encoding::decoded;
+use crate::encoding::decoded;
 use crate::input::values::database_url;
 use crate::options::usage::BadUsage;
 use crate::store::Login;
@@ -26,8 +26,9 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<String> {
             BadUsage::new(format!("{file} is longer than {limit} MiB: it must contain only the database URL")).into()
         );
     }
-    let url = decoded(&bytes).and_then(|text| only_url(text).map_err(str::to_owned));
-    let url = url.map_err(|reason| BadUsage::new(format!("{file} {reason}")))?;
+    let invalid = |reason: &str| BadUsage::new(format!("{file} {reason}"));
+    let text = decoded(&bytes).map_err(|reason| invalid(&reason))?;
+    let url = only_url(&text).map_err(invalid)?;
     Login::check_url(url).map_err(|error| BadUsage::new(error.naming(&format!("the database URL in {file}"))))?;
     Ok(url.to_owned())
 }

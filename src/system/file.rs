@@ -11,6 +11,7 @@ use super::keys::{self, Key, Level, Shape};
 use super::settings::{Setting, Settings};
 use super::unused_keys::WrittenKey;
 use super::{DEFAULT_INBOX, Declaration};
+use crate::encoding::{decoded, without_mark};
 use crate::input::values::bare;
 use crate::options::database::Location;
 use crate::options::usage::BadUsage;
@@ -31,19 +32,26 @@ pub(crate) struct File {
 /// `how_named` tells an error where the path was given, such as "with --config".
 pub(crate) fn read(path: &Path, how_named: &str) -> Result<File, BadUsage> {
     let name = path.display();
-    let mut text = String::new();
-    match std::fs::File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_string(&mut text)) {
-        Ok(_) => parse_text(path, &text),
-        Err(error) => Err(BadUsage::new(format!("cannot read {name} ({error}): name a UTF-8 file {how_named}"))),
+    let mut bytes = Vec::new();
+    if let Err(error) = std::fs::File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes)) {
+        return Err(BadUsage::new(format!("cannot read {name} ({error}): name a readable file {how_named}")));
     }
+
+    check_size(path, bytes.len())?;
+    parse_text(path, &decoded(&bytes).map_err(|reason| BadUsage::new(format!("{name} {reason}")))?)
 }
 
 /// Errors name `path`, and the file's own relative paths start in its folder.
 pub(crate) fn parse_text(path: &Path, text: &str) -> Result<File, BadUsage> {
-    if text.len() as u64 > MAX_BYTES {
+    check_size(path, text.len())?;
+    Reader::new(path, without_mark(text)).parse().map_err(BadUsage::new)
+}
+
+fn check_size(path: &Path, bytes: usize) -> Result<(), BadUsage> {
+    if bytes as u64 > MAX_BYTES {
         return Err(BadUsage::new(format!("{} exceeds 1 MiB: check --config", path.display())));
     }
-    Reader::new(path, text.trim_start_matches('\u{feff}')).parse().map_err(BadUsage::new)
+    Ok(())
 }
 
 struct Reader<'a> {

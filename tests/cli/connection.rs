@@ -103,6 +103,17 @@ async fn the_url_is_read_from_a_file_however_it_was_saved() {
     }
 }
 
+#[tokio::test]
+async fn a_file_of_services_that_powershell_has_written_is_read() {
+    let database = Database::new().await;
+    let text = "\u{feff}[service.shop.outbox]\r\nroute.order = 'webhook:http://127.0.0.1:1'\r\n";
+    let file = TempFile::new(text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
+
+    let ran = Outbox::new().env("OUTBOX_CONFIG", file.path()).env("SHOP_DATABASE_URL", database.url()).run(&["holds"]);
+
+    assert_eq!(ran.code, 0, "{ran}");
+}
+
 #[test]
 fn a_url_file_that_cannot_be_used_is_named_with_what_is_wrong_in_it_and_without_the_url() {
     let told = |contents: Vec<u8>| {
@@ -111,7 +122,7 @@ fn a_url_file_that_cannot_be_used_is_named_with_what_is_wrong_in_it_and_without_
         assert!(!ran.to_string().contains("hunter2"), "{ran}");
         ran.to_string().replace(file.path(), "FILE")
     };
-    let utf_16 = "\u{feff}postgres://ann:hunter2@db/shop".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf_16 = "postgres://ann:hunter2@db/shop".encode_utf16().flat_map(u16::to_le_bytes).collect();
     insta::assert_snapshot!(
         [
             told("mysql://ann:hunter2@db/shop".into()),
@@ -130,7 +141,7 @@ fn a_url_file_that_cannot_be_used_is_named_with_what_is_wrong_in_it_and_without_
     exit 2
     stderr: outbox: FILE has more than one line: it must contain only the database URL
     exit 2
-    stderr: outbox: FILE is UTF-16: save it as UTF-8
+    stderr: outbox: FILE is UTF-16 without a byte order mark, or no text: save it as UTF-8
     exit 2
     "
     );

@@ -126,7 +126,7 @@ async fn each_kind_of_bad_line_is_reported_in_one_sentence_and_nothing_is_writte
 }
 
 #[tokio::test]
-async fn a_byte_order_mark_costs_no_message_and_what_is_no_utf_8_is_named() {
+async fn a_byte_order_mark_or_utf_16_costs_no_message_and_what_is_no_text_is_named() {
     let database = Database::new().await;
     let marked = format!("\u{feff}{}", line("1"));
     let utf_16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
@@ -148,15 +148,15 @@ async fn a_byte_order_mark_costs_no_message_and_what_is_no_utf_8_is_named() {
         exit 0
         stderr: outbox: standard input contains no messages: write one JSON object per line
         exit 1
-        stderr: outbox: line 1: it is UTF-16: save it as UTF-8; nothing was written
-        exit 1
-        stderr: outbox: line 2: it is UTF-16: save it as UTF-8; nothing was written
-        exit 1
+        enqueued 1 message, ids 4 to 4
+        exit 0
+        enqueued 1 message, ids 5 to 5
+        exit 0
         stderr: outbox: line 1: it is compressed with gzip: decompress it first; nothing was written
         exit 1
         "
     );
-    assert_eq!(payloads(&database).await, ["1", "2", "1"]);
+    assert_eq!(payloads(&database).await, ["1", "2", "1", "1", "2"]);
 }
 
 #[tokio::test]

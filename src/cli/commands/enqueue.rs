@@ -10,6 +10,7 @@ use serde::Serialize;
 use self::stdin::StdinArgs;
 use crate::cli::output::Output;
 use crate::display::text::precise_time;
+use crate::encoding::without_mark;
 use crate::input::payload::read_payload;
 use crate::input::time::time;
 use crate::input::values::{name, pair};
@@ -84,7 +85,7 @@ async fn write_one(store: &Store, message: &NewMessage) -> anyhow::Result<Messag
 impl EnqueueArgs {
     fn message(self) -> anyhow::Result<NewMessage> {
         let payload = match (self.payload, &self.payload_file) {
-            (Some(payload), _) => payload.trim_start_matches('\u{feff}').to_owned(),
+            (Some(payload), _) => without_mark(&payload).to_owned(),
             (None, Some(path)) => read_payload(path)?,
             (None, None) => bail!("no payload is given: use --payload or --payload-file"),
         };

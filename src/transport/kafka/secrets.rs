@@ -8,6 +8,7 @@ use std::path::Path;
 use super::fault::Fault;
 use super::properties;
 use super::settings::{Cluster, Sasl};
+use crate::encoding::decoded;
 use crate::model::outcome::Trouble;
 
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -23,7 +24,7 @@ impl Secrets {
     pub(super) fn read(cluster: &Cluster) -> Result<Self, Fault> {
         let mut secrets = BTreeMap::new();
         if let Some(file) = &cluster.properties {
-            let parse = |bytes: &[u8]| properties::parse(text(bytes)?, cluster.tls.is_some());
+            let parse = |bytes: &[u8]| properties::parse(&text(bytes)?, cluster.tls.is_some());
             secrets = read("--kafka-properties-file", file, parse)?;
         }
         if let Some(tls) = &cluster.tls {
@@ -80,9 +81,9 @@ fn read<T>(option: &str, path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, Str
     parsed.map_err(|problem| Fault::new(Trouble::Credentials, format!("{option} {problem}")))
 }
 
-fn text(bytes: &[u8]) -> Result<&str, String> {
-    let text = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    Ok(text.ok_or("is not UTF-8 text: save it as UTF-8, or correct its path")?.trim_start_matches('\u{feff}'))
+fn text(bytes: &[u8]) -> Result<String, String> {
+    let text = decoded(bytes)?;
+    if text.contains('\0') { Err("is not text: correct its path".to_owned()) } else { Ok(text.into_owned()) }
 }
 
 /// Without the line break at its end.

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::WebhookError;
 use super::sections::{self, ByOrigin, Entries};
+use crate::encoding::decoded;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The released log target.
@@ -131,6 +132,10 @@ pub(super) fn read_bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, String>
 }
 
 fn read(path: &Path) -> Result<String, String> {
-    let text = String::from_utf8(read_bytes(path, MAX_BYTES)?).ok().filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| "it is not UTF-8 text: save it as uncompressed UTF-8".to_owned())
+    let bytes = read_bytes(path, MAX_BYTES)?;
+    let text = decoded(&bytes).map_err(|reason| format!("it {reason}"))?;
+    if text.contains('\0') {
+        return Err("it is not text: check the path".to_owned());
+    }
+    Ok(text.into_owned())
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::endpoint::Endpoint;
+use crate::encoding::without_mark;
 
 /// What a file holds for one origin.
 pub(super) trait Entries: Default + Send + Sync + 'static {
@@ -66,7 +67,7 @@ fn stray_syntax(value: &str) -> Option<&'static str> {
 
 /// Numbered and trimmed, without blank lines and comments.
 fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let lines = text.lines().flat_map(|line| line.split('\r')).map(|line| line.trim_start_matches('\u{feff}').trim());
+    let lines = text.lines().flat_map(|line| line.split('\r')).map(|line| without_mark(line).trim());
     (1..).zip(lines).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
 }
 

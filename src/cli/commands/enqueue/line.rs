@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde_json::value::RawValue;
 
 use crate::display::text::shortened;
-use crate::input::encoding::decoded;
 use crate::input::time::time;
 use crate::message::NewMessage;
 use crate::validation::json;
@@ -21,8 +20,7 @@ const KEYS: [&str; 7] =
 type Members<'a> = BTreeMap<String, &'a RawValue>;
 
 /// Reads a line. The error says what is wrong with it, and at which key.
-pub(super) fn message(line: &[u8]) -> Result<NewMessage, String> {
-    let line = decoded(line).map_err(|reason| format!("it {reason}"))?;
+pub(super) fn message(line: &str) -> Result<NewMessage, String> {
     let members: Members<'_> = serde_json::from_str(line).map_err(|error| explained(&error))?;
     json::check(line).map_err(|reason| format!("it {reason}"))?;
 
@@ -88,7 +86,7 @@ mod tests {
 
     fn read(changes: &str) -> Result<NewMessage, String> {
         let line = format!(r#"{{"aggregate_type":"order","aggregate_id":"order-1","event_type":"e"{changes}}}"#);
-        message(line.as_bytes())
+        message(&line)
     }
 
     #[test]
@@ -130,7 +128,7 @@ mod tests {
             let error = read(changes).unwrap_err();
             assert!(error.starts_with(expected), "{error}");
         }
-        let number = message(br#"{"aggregate_type":"order","aggregate_id":42,"event_type":"e","payload":1}"#);
+        let number = message(r#"{"aggregate_type":"order","aggregate_id":42,"event_type":"e","payload":1}"#);
         assert_eq!(number.unwrap_err(), "`aggregate_id` is a number: use a quoted string");
     }
 }

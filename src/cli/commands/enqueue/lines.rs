@@ -3,7 +3,7 @@
 use std::io::{BufRead, Read as _};
 
 use super::line::message;
-use crate::input::encoding::without_mark;
+use crate::encoding::decoded;
 use crate::input::payload::MAX_BYTES;
 use crate::message::NewMessage;
 
@@ -61,8 +61,9 @@ impl<R: BufRead> Lines<R> {
         let mut chunk = Chunk { messages: Vec::new(), lines: Vec::new(), last_line: 0 };
         let mut bytes = 0;
         while chunk.messages.len() < most && bytes < CHUNK_BYTES && self.read_line()? {
-            // files that were put together have a mark in front of each
-            let line = without_mark(&self.buffer).trim_ascii();
+            // This also drops the mark in front of each of several files that were joined.
+            let line = decoded(&self.buffer).map_err(|reason| self.refused(format!("it {reason}")))?;
+            let line = line.trim_ascii();
             if line.is_empty() {
                 continue;
             }

@@ -13,6 +13,7 @@ use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::display::sentence::sentence;
 use crate::display::text::messages;
+use crate::encoding::stream::as_utf_8;
 use crate::enqueue::{EnqueueError, enqueue_many};
 use crate::message::{MessageId, NewMessage};
 use crate::options::database::DatabaseArgs;
@@ -53,14 +54,15 @@ impl StdinArgs {
     /// The input, and its name for errors.
     fn open(&self) -> anyhow::Result<(Box<dyn BufRead>, String)> {
         let Some(path) = self.file.as_ref().filter(|path| path.as_os_str() != "-") else {
-            return Ok((Box::new(io::stdin().lock()), "standard input".to_owned()));
+            let input = as_utf_8(io::stdin().lock()).context("cannot read messages from standard input")?;
+            return Ok((input, "standard input".to_owned()));
         };
         if self.stdin {
             return Err(BadUsage::new("a file and --stdin are both given: keep one of them").into());
         }
         let place = path.display().to_string();
-        let file = File::open(path).with_context(|| BadUsage::new(format!("cannot read messages from {place}")))?;
-        Ok((Box::new(BufReader::new(file)), place))
+        let input = File::open(path).and_then(|file| as_utf_8(BufReader::new(file)));
+        Ok((input.with_context(|| BadUsage::new(format!("cannot read messages from {place}")))?, place))
     }
 }
 

@@ -10,7 +10,8 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use crate::cli::options::aggregates::MAX_ID_BYTES;
-use crate::input::encoding::decoded;
+use crate::encoding::decoded;
+use crate::encoding::stream::as_utf_8;
 use crate::message::MessageId;
 
 #[cfg(test)]
@@ -71,12 +72,12 @@ pub(super) struct ReportFile {
 impl ReportFile {
     /// Rejects a report that is only about other sources.
     pub(super) fn open(path: &Path, own_source: &str) -> anyhow::Result<Self> {
-        let input: Box<dyn BufRead> = if path == Path::new("-") {
-            Box::new(io::stdin().lock())
+        let input = if path == Path::new("-") {
+            as_utf_8(io::stdin().lock())
         } else {
-            Box::new(BufReader::new(File::open(path).with_context(|| format!("open the report {}", path.display()))?))
+            File::open(path).and_then(|file| as_utf_8(BufReader::new(file)))
         };
-        Self::new(input, own_source)
+        Self::new(input.with_context(|| format!("open the report {}", path.display()))?, own_source)
     }
 
     fn new(input: Box<dyn BufRead>, own_source: &str) -> anyhow::Result<Self> {
@@ -192,7 +193,7 @@ impl ReportFile {
                 MAX_RECORD_BYTES >> 20
             );
             let text = decoded(&bytes).map_err(|problem| anyhow!("line {} of the report {problem}", self.line))?;
-            record.push_str(text);
+            record.push_str(&text);
             let is_complete = if self.line == first { text.trim() != "{" } else { text.starts_with('}') };
             if is_complete {
                 return Ok(Some(record));

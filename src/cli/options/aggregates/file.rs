@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::io::{Cursor, SeekFrom};
 
-use crate::input::encoding::decoded;
+use crate::encoding::{MARK, decoded, without_mark};
 use crate::input::name::Name;
 use crate::input::values::{bare, not_blank, unquoted};
 use crate::operator::moves::MAX_AGGREGATES;
@@ -30,9 +30,10 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Name>, String> {
 
     let text = decoded(bytes)?;
     // Excel's "Macintosh" formats end lines with CR alone.
-    let text = if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") };
+    let text = if text.contains('\n') { text.into_owned() } else { text.replace('\r', "\n") };
 
-    let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()).peekable();
+    // Files that were joined each begin with their mark.
+    let mut lines = (1..).zip(text.lines().map(without_mark)).filter(|(_, line)| !line.trim().is_empty()).peekable();
     let mut parser = RowParser::new();
     let header = lines.peek().and_then(|(_, line)| Header::of(line, &mut parser));
 
@@ -46,6 +47,11 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Name>, String> {
             None => aggregate_id(line).map(Some),
         };
         let Some(id) = id.map_err(|reason| format!("is invalid in line {number}: {reason}"))? else { continue };
+        if id.stripped().contains(MARK) {
+            return Err(format!(
+                "has a byte order mark inside the id in line {number}: end each file that you join with a line break"
+            ));
+        }
         if distinct.insert(id.stripped().to_owned()) && distinct.len() > MAX_AGGREGATES {
             return Err(format!("has too many aggregates in line {number}: pass at most {MAX_AGGREGATES} at a time"));
         }
@@ -96,7 +102,7 @@ impl Header {
 }
 
 fn is_heading(cell: &str) -> bool {
-    bare(cell.trim_start_matches('\u{feff}')).replace(['_', '-', ' '], "").eq_ignore_ascii_case("aggregateid")
+    bare(without_mark(cell)).replace(['_', '-', ' '], "").eq_ignore_ascii_case("aggregateid")
 }
 
 /// An empty row, or the ruler or the row count of psql.
@@ -142,6 +148,8 @@ mod tests {
     fn ids_are_read_however_they_were_exported() {
         for exported in [
             "\u{feff}order-1\r\n\n \"order-2\" ",
+            "\u{feff}order-1\r\n\u{feff}\u{feff}order-2\r\n\u{feff}",
+            "\u{feff}aggregate_id,n\r\norder-1,1\r\n\u{feff}order-2,2\r\n",
             "aggregate_id\norder-1\norder-2\n",
             "aggregate_id,n\rorder-1,1\rorder-2,2",
             "aggregate_id,tenant\norder-1,acme\n,\norder-2,\"Acme, Inc.\"\n",
@@ -152,6 +160,13 @@ mod tests {
         ] {
             assert_eq!(stripped(exported).unwrap(), ["order-1", "order-2"], "{exported:?}");
         }
+    }
+
+    #[test]
+    fn lists_of_powershell_are_read_also_if_they_were_joined() {
+        let text = "\u{feff}order-1\r\n\u{feff}größe\r\n";
+        let ids = parse(&text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+        assert_eq!(ids.iter().map(Name::stripped).collect::<Vec<_>>(), ["order-1", "größe"]);
     }
 
     #[test]
@@ -175,6 +190,7 @@ mod tests {
             ("\n", "is empty"),
             ("aggregate_id,tenant\n", "is empty"),
             ("a\nb\tc\n", "line 2: expected one id"),
+            ("\u{feff}a\r\nb\u{feff}c\r\n", "inside the id in line 2"),
             ("a\rb\n", "line 1: expected one id"),
             ("Export\n\naggregate_id,tenant\na,b", "line 3: it is a header"),
             ("tenant,aggregate_id\nAcme, Inc.,a", "line 2: the header has 2 columns, and this row 3"),
