@@ -172,7 +172,10 @@ impl DatabaseArgs {
             return Ok(login);
         }
 
-        self.url()?;
+        let url = self.url()?;
+        if let Some(Origin { variable, .. }) = &self.origin {
+            Login::check_setting(variable, &url).map_err(BadUsage::new)?;
+        }
         self.login_by_url()
     }
 
@@ -180,7 +183,9 @@ impl DatabaseArgs {
     #[cfg_attr(feature = "sqs", expect(clippy::unnecessary_wraps, reason = "it can fail without that feature"))]
     pub(crate) fn login_by_url(&self) -> anyhow::Result<Login> {
         let args = self.clone();
+        let file = self.url_file().map(|path| format!("the file {}", path.display()));
         let login = Login::new(move || args.url().map_err(|error| sentence(&error).into()));
+        let login = login.read_from(file.as_deref().unwrap_or(self.url_variable()));
         let login = if self.is_in_application() { login.without_statement_logs() } else { login };
         let login = match self.schema.as_deref().filter(|schema| !bare(schema).is_empty()) {
             Some(schema) if schema == bare(schema) => login.in_schema(schema),

@@ -21,6 +21,9 @@ const INVALID_PASSWORD: &str = "28P01";
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 const DUPLICATE_PREPARED_STATEMENT: &str = "42P05";
 
+/// Where a URL is taken to come from, unless its login says otherwise.
+pub(super) const DEFAULT_SETTING: &str = "DATABASE_URL";
+
 const CHECK_SERVER: &str = "; check host and port, and that the server is running";
 
 /// A database operation failed.
@@ -34,6 +37,8 @@ pub enum StoreError {
     Connect {
         /// `user@host:port/database`.
         target: String,
+        /// Where the URL was read, such as the name of a variable.
+        setting: String,
         /// The driver's error.
         source: sqlx::Error,
     },
@@ -59,7 +64,8 @@ pub enum StoreError {
 
 impl fmt::Display for StoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.naming("DATABASE_URL"))
+        let setting = if let Self::Connect { setting, .. } = self { setting } else { DEFAULT_SETTING };
+        f.write_str(&self.naming(setting))
     }
 }
 
@@ -72,7 +78,7 @@ impl StoreError {
                  (percent-encode special characters of the password)"
             ),
             Self::UrlProtection(parameter) => format!("{setting} {}", parameter_problem(parameter)),
-            Self::Connect { target, source } => {
+            Self::Connect { target, source, .. } => {
                 format!(
                     "cannot connect to PostgreSQL at {target}: {}{}",
                     describe(source),
@@ -285,14 +291,15 @@ mod tests {
     #[test]
     fn a_configuration_error_gets_no_prefix_and_no_second_remedy() {
         let source = sqlx::Error::Configuration("No such file: create it".into());
-        let error = StoreError::Connect { target: "db".into(), source };
+        let error = StoreError::Connect { target: "db".into(), setting: DEFAULT_SETTING.into(), source };
         assert_eq!(error.to_string(), "cannot connect to PostgreSQL at db: No such file: create it");
     }
 
     #[test]
     fn only_the_remedy_names_the_setting() {
         let source = std::io::Error::new(ErrorKind::NotFound, "no /run/DATABASE_URL").into();
-        let text = StoreError::Connect { target: "db".into(), source }.naming("BILLING_URL");
+        let text =
+            StoreError::Connect { target: "db".into(), setting: DEFAULT_SETTING.into(), source }.naming("BILLING_URL");
         assert!(text.ends_with("no /run/DATABASE_URL; check that the files or the socket named in BILLING_URL exist"));
     }
 

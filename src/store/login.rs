@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tracing::subscriber::NoSubscriber;
 
 use super::certificates::CertificateFiles;
-use super::error::{PROTOCOL_VIOLATION, StoreError, failed};
+use super::error::{DEFAULT_SETTING, PROTOCOL_VIOLATION, StoreError, failed};
 use super::tls::{self, Wishes};
 use super::{Store, url};
 
@@ -57,6 +57,8 @@ enum Origin {
 #[derive(Clone)]
 pub struct Login {
     origin: Origin,
+    /// Where an error tells the operator to correct it.
+    setting: Arc<str>,
     password: Option<Arc<Password>>,
     logs_statements: bool,
     pub(crate) is_pooled: bool,
@@ -91,12 +93,12 @@ impl Login {
 
     /// Calls `url` on connect, and again whenever the server rejects the credentials.
     pub fn new(url: impl Fn() -> Said<String> + Send + Sync + 'static) -> Self {
-        Self::of(Origin::Url(Arc::new(url)))
+        Self::of(Origin::Url(Arc::new(url)), DEFAULT_SETTING)
     }
 
     /// Connects as this pool does, but logs no statements.
     pub(crate) fn of_pool(pool: PgPool) -> Self {
-        Self::of(Origin::Pool(pool)).without_statement_logs()
+        Self::of(Origin::Pool(pool), "the options of the pool").without_statement_logs()
     }
 
     /// Keeps our SQL out of an application's log, where sqlx would quote each slow statement. The
@@ -105,8 +107,20 @@ impl Login {
         Self { logs_statements: false, ..self }
     }
 
-    fn of(origin: Origin) -> Self {
-        Self { origin, password: None, logs_statements: true, is_pooled: false, schema: SchemaChoice::default() }
+    fn of(origin: Origin, setting: &str) -> Self {
+        let (setting, schema) = (setting.into(), SchemaChoice::default());
+        Self { origin, setting, password: None, logs_statements: true, is_pooled: false, schema }
+    }
+
+    /// Names the variable or the file that has its URL.
+    #[cfg(feature = "config-file")]
+    pub(crate) fn read_from(self, setting: &str) -> Self {
+        Self { setting: setting.into(), ..self }
+    }
+
+    /// The error of a connection to `target` that could not be opened.
+    pub(super) fn failure(&self, target: String, source: sqlx::Error) -> StoreError {
+        StoreError::Connect { target, setting: self.setting.to_string(), source }
     }
 
     /// `None` if it has no URL, or that cannot be read now.
@@ -172,7 +186,7 @@ impl Login {
 
     /// Reads the URL, and the password if that is separate.
     pub(super) async fn resolve(&self) -> Result<Resolved, StoreError> {
-        let Resolved { options, schema, version } = self.origin.read()?;
+        let Resolved { options, schema, version } = self.read()?;
         // Poolers reject extra_float_digits as a startup parameter, and no query needs it.
         let options = options.application_name("outbox").extra_float_digits(None);
         let options = if self.logs_statements { options } else { options.disable_statement_logging() };
@@ -182,26 +196,23 @@ impl Login {
         let account = Account { host: host.to_owned(), port, user: user.to_owned() };
         let target = url::target(&options);
         let password = password(account).await;
-        let password =
-            password.map_err(|source| StoreError::Connect { target, source: sqlx::Error::Configuration(source) })?;
+        let password = password.map_err(|source| self.failure(target, sqlx::Error::Configuration(source)))?;
         let is_weak = matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
         let options = if is_weak { options.ssl_mode(PgSslMode::Require) } else { options };
         Ok(Resolved { options: options.password(&password), schema, version })
     }
-}
 
-impl Origin {
     fn read(&self) -> Result<Resolved, StoreError> {
-        let unknown = |source| StoreError::Connect { target: "?".into(), source: sqlx::Error::Configuration(source) };
-        match self {
-            Self::Url(url) => {
+        let unknown = |source| self.failure("?".into(), sqlx::Error::Configuration(source));
+        match &self.origin {
+            Origin::Url(url) => {
                 let url = url().map_err(unknown)?;
                 let (options, schema) = url::read(&url)?;
                 let wishes = tracing::subscriber::with_default(NoSubscriber::default(), || url::filter(&url))?.wishes;
                 let version = Version { certificates: CertificateFiles::new(wishes.files), pool_options: None };
                 Ok(Resolved { options, schema, version })
             }
-            Self::Pool(pool) => {
+            Origin::Pool(pool) => {
                 let current = pool.connect_options();
                 let wishes = Wishes::of_options(&current);
                 let options = wishes.apply(PgConnectOptions::clone(&current));

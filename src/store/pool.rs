@@ -72,7 +72,7 @@ impl Store {
         // Boxed, because this large future would inflate every caller's.
         let opening = async {
             let resolved = login.resolve().await?;
-            let is_pooled = probe(&resolved.options).await? || login.is_pooled;
+            let is_pooled = probe(&login, &resolved.options).await? || login.is_pooled;
             // Pools connect lazily, so this one costs nothing unless it is queried.
             let catalog = Self::open(login.clone(), resolved.clone(), None, 1, is_pooled).with_query_timeout();
             let schema = login.schema.select(resolved.schema.clone(), &catalog).await;
@@ -263,9 +263,9 @@ impl Store {
 
 /// Connects outside the pool, and returns whether the peer is a pooler in transaction mode. This
 /// fails immediately and with the cause, whereas the pool would retry and report only a timeout.
-async fn probe(options: &PgConnectOptions) -> Result<bool, StoreError> {
+async fn probe(login: &Login, options: &PgConnectOptions) -> Result<bool, StoreError> {
     let answered = with_timeout(ACQUIRE_TIMEOUT, detect(options)).await;
-    answered.map_err(|source| StoreError::Connect { target: target(options), source })
+    answered.map_err(|source| login.failure(target(options), source))
 }
 
 /// PostgreSQL records which settings came in the startup packet. A pooler consumes that packet,

@@ -114,6 +114,25 @@ async fn a_file_of_services_that_powershell_has_written_is_read() {
     assert_eq!(ran.code, 0, "{ran}");
 }
 
+#[tokio::test]
+async fn a_failed_login_of_a_service_names_the_setting_that_was_read() {
+    let database = Database::new().await;
+    let wants_tls = format!("{}?sslmode=require", database.url());
+    let services = TempFile::new("[service.shop.outbox]\nroute.order = 'webhook:http://127.0.0.1:1'");
+    let file = TempFile::new(&wants_tls);
+
+    for (variable, value, named) in [
+        ("SHOP_DATABASE_URL", wants_tls.as_str(), "files in SHOP_DATABASE_URL".to_owned()),
+        ("SHOP_DATABASE_URL", "mysql://db/shop", "SHOP_DATABASE_URL is not a PostgreSQL URL".to_owned()),
+        ("SHOP_DATABASE_URL_FILE", file.path(), format!("files in the file {}", file.path())),
+    ] {
+        for command in [&["status"][..], &["migrate"], &["run", "--drain"]] {
+            let ran = Outbox::new().env("OUTBOX_CONFIG", services.path()).env(variable, value).run(command);
+            assert!(ran.stderr.contains(&named), "{command:?}: {ran}");
+        }
+    }
+}
+
 #[test]
 fn a_url_file_that_cannot_be_used_is_named_with_what_is_wrong_in_it_and_without_the_url() {
     let told = |contents: Vec<u8>| {
