@@ -58,6 +58,20 @@ pub(super) fn of_purges(link: &Link, before: DateTime<Utc>, backup_time: Option<
     Some(Decision::new(Topic::Purged, &link.subject, text))
 }
 
+/// A repair was asked for a period of which the producer has purged a part.
+///
+/// A fixed `reconcile-since` does not ask for that, since every start falls behind the retention in time.
+pub(super) fn of_purged_period(link: &Link, comparison: &Comparison) -> Option<Decision> {
+    let before = comparison.totals.purged_before.filter(|_| link.filter.since.is_some())?;
+    let text = format!(
+        "{} reaches back to messages that the producer has purged, up to {}, so the inbox may lack them for good. \
+         If the consumer needs them, load its state from the producer's own data. Then choose a later {0}",
+        link.syntax.key("since"),
+        in_seconds(before)
+    );
+    Some(Decision::new(Topic::Purged, &link.subject, text))
+}
+
 fn in_seconds(time: DateTime<Utc>) -> String {
     time.to_rfc3339_opts(SecondsFormat::Secs, true)
 }

@@ -256,6 +256,7 @@ impl Repair {
             });
 
             report.decisions.extend(decisions::of_selection(backfill));
+            report.decisions.extend(decisions::of_purged_period(link, comparison));
             report.decisions.extend(waits::of_gone(link, &comparison.survey));
             report.decisions.extend(judge(backfill));
             report.decisions.extend(decisions::of_held_predecessors(link, comparison));

@@ -139,6 +139,63 @@ async fn a_since_that_hides_a_loss_is_no_success() {
     assert_eq!(received(&pair).await, [1, 3, 4]);
 }
 
+/// The recipe "A new consumer needs old messages".
+#[tokio::test]
+async fn a_new_consumer_of_a_topic_gets_its_history_although_one_of_its_types_has_not_occurred() {
+    let file = TempFile::new(
+        "[service.shop]
+         outbox.route.order = 'arn:aws:sns:us-east-1:000000000000:orders.fifo'
+         inbox.ledger.queue-url = 'http://127.0.0.1:1/1/ledger.fifo'
+         inbox.ledger.subscribed-to = 'arn:aws:sns:us-east-1:000000000000:orders.fifo'
+         inbox.ledger.event-type = ['Paid', 'Refunded']
+         inbox.ledger.webhook = 'http://127.0.0.1:1'",
+    );
+    let options = format!("{REPAIR} --since 2020-01-01T00:00:00Z --aggregate-type order");
+
+    for has_file in [false, true] {
+        let pair = having(&[], "sns:orders.fifo").await;
+        sql(&pair.producer, "UPDATE outbox SET event_type = 'Viewed' WHERE id = 2").await;
+        pair.at_consumer("migrate --inbox --event-type Paid --event-type Refunded");
+
+        let ran = if has_file {
+            let program = Outbox::new().env("OUTBOX_CONFIG", file.path()).env("SHOP_DATABASE_URL", pair.database.url());
+            program.run(&format!("reconcile --service shop.ledger {options}").split(' ').collect::<Vec<_>>())
+        } else {
+            pair.reconcile(&options)
+        };
+
+        assert_exit(&ran, 0, "3 messages backfilled");
+        assert_eq!(received(&pair).await, [1, 3, 4]);
+    }
+}
+
+#[tokio::test]
+async fn a_since_that_reaches_back_to_purged_messages_is_no_success() {
+    let pair = having(&[], "ledger.fifo").await;
+    sql(&pair.producer, "UPDATE outbox SET done_at = done_at - interval '9 days' WHERE id < 3").await;
+    assert_exit(&pair.run("purge --older-than 7d"), 0, "2 messages");
+    let backfill = format!("{REPAIR} --aggregate-type order");
+
+    for _repeated in 0..2 {
+        let ran = pair.reconcile(&format!("{backfill} --since 2020-01-01T00:00:00Z"));
+        assert_exit(&ran, 1, "`--since` reaches back to messages that the producer has purged");
+    }
+    assert_exit(&pair.reconcile(&format!("{backfill} --since 7d")), 0, "nothing to backfill");
+    assert_exit(&pair.reconcile(&backfill), 0, "nothing to backfill");
+}
+
+#[tokio::test]
+async fn an_ordinary_gate_does_not_count_as_late() {
+    let pair = having(&[1, 2], "ledger.fifo").await;
+    test_support::kill(&pair.consumer, |_| "rejected".to_owned()).await;
+
+    let report = pair.reconcile(&format!("{REPAIR} --json")).json();
+
+    assert_eq!(report["backfills"][0]["late"], 0, "{report}");
+    let kinds: Vec<_> = report["decisions"].as_array().unwrap().iter().map(|decision| &decision["kind"]).collect();
+    assert_eq!(kinds, ["gated"]);
+}
+
 #[tokio::test]
 async fn a_lost_message_takes_its_place_before_an_untried_successor() {
     let pair = having(&[1, 3], "ledger.fifo").await;
