@@ -1,7 +1,7 @@
 //! For producers: validate a message and insert it in your own transaction.
 
 use chrono::{DateTime, Utc};
-use sqlx::{Postgres, Transaction};
+use sqlx::{Connection as _, PgConnection, Postgres, Transaction};
 
 use crate::database_error::describe;
 use crate::message::{BODY_HEADER, MessageId, NewMessage, TEXT_BODY};
@@ -14,6 +14,7 @@ const OWN_ID_CHARS: usize = 20;
 
 /// No message was written. The caller remains responsible for rolling back the transaction.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum EnqueueError {
     /// A message failed validation. Nothing was sent to the database.
     #[error("message {index} of this call: {source}")]
@@ -27,6 +28,18 @@ pub enum EnqueueError {
     /// 55P03 for a lock timeout.
     #[error("insert into outbox: {}{}", describe(.0), explain(.0))]
     Insert(#[source] sqlx::Error),
+    /// sqlx has rolled the transaction back, so the message would commit without its change.
+    #[error(
+        "the transaction was rolled back, as sqlx does when a nested `begin` is cancelled: retry the whole \
+         transaction, and keep `begin` out of timeouts and `select!`"
+    )]
+    NoTransaction,
+}
+
+/// A `Transaction` outlives the rollback that a cancelled nested `begin` causes. Each later statement then commits
+/// by itself, and `commit` returns `Ok`. sqlx counts the open transactions, so this costs no round trip.
+pub(crate) fn ensure_open(tx: &PgConnection) -> Result<(), EnqueueError> {
+    if tx.is_in_transaction() { Ok(()) } else { Err(EnqueueError::NoTransaction) }
 }
 
 /// Cause and remedy, where the server's message has neither.
@@ -110,8 +123,9 @@ impl NewMessage {
 /// ```
 ///
 /// # Errors
-/// The message is invalid ([`EnqueueError::Invalid`]), or the insert failed.
+/// The message is invalid ([`EnqueueError::Invalid`]), sqlx has rolled `tx` back, or the insert failed.
 pub async fn enqueue(tx: &mut Transaction<'_, Postgres>, message: &NewMessage) -> Result<MessageId, EnqueueError> {
+    ensure_open(tx)?;
     message.validate().map_err(|source| EnqueueError::Invalid { index: 0, source })?;
     sqlx::query_file_scalar!(
         "src/enqueue/sql/enqueue_one.sql",
@@ -143,6 +157,7 @@ pub async fn enqueue_many(
     tx: &mut Transaction<'_, Postgres>,
     messages: &[NewMessage],
 ) -> Result<Vec<MessageId>, EnqueueError> {
+    ensure_open(tx)?;
     for (index, message) in messages.iter().enumerate() {
         message.validate().map_err(|source| EnqueueError::Invalid { index, source })?;
     }

@@ -173,7 +173,7 @@ fn enums_match_exhaustively() {
         Connections(_)
     }
     variants! { DispatcherError => GraceExceeded { grace, held }, Panicked(_) }
-    variants! { EnqueueError => Invalid { index, source }, Insert(_) }
+    variants! { EnqueueError => Invalid { index, source }, Insert(_), _ }
     variants! { Outcome =>
         Published { broker_message_id, broker_sequence }, Backoff { error },
         Defer { delay, reason }, Permanent { error }, Unavailable { trouble, error },

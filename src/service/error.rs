@@ -20,6 +20,8 @@ pub struct Error {
 pub enum ErrorKind {
     /// The message violates a limit, or its payload would lose data. A retry cannot help.
     InvalidMessage,
+    /// sqlx has rolled the transaction back, because a nested `begin` was cancelled. Retry the transaction.
+    NoTransaction,
     /// Another transaction has held the aggregate's lock for longer than `lock_timeout`. Retry yours.
     LockTimeout,
     /// A deadlock or a serialization failure. Retry the transaction.

@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, PgConnection, Postgres, Transaction};
 
 use super::error::{Error, ErrorKind};
 use super::trace;
-use crate::enqueue::headers;
+use crate::enqueue::{ensure_open, headers};
 use crate::message::{MessageId, NewMessage};
 
 /// Where a service enqueues. It is only the name of a schema, and holds no connection.
@@ -85,6 +85,7 @@ impl Outbox {
     }
 
     pub(super) async fn write_one(&self, tx: &mut PgConnection, message: NewMessage) -> Result<MessageId, Error> {
+        ensure_open(tx).map_err(|error| ErrorKind::NoTransaction.because(error))?;
         let message = abort_on_error(tx, prepared(message)).await?;
         sqlx::query_scalar(AssertSqlSafe(in_schema(include_str!("sql/enqueue_one.sql"), &self.schema)))
             .bind(&message.aggregate_type)
@@ -104,6 +105,7 @@ impl Outbox {
         tx: &mut PgConnection,
         messages: Vec<NewMessage>,
     ) -> Result<Vec<MessageId>, Error> {
+        ensure_open(tx).map_err(|error| ErrorKind::NoTransaction.because(error))?;
         let Statement { sql, parameter } = abort_on_error(tx, self.statement(messages)).await?;
         let query = sqlx::query_scalar(AssertSqlSafe(sql)).bind(parameter);
         query.fetch_all(tx).await.map_err(|error| Error::of_statement(&self.schema, error))

@@ -22,6 +22,7 @@ mod overtaking;
 mod ownership;
 mod pipeline;
 mod pool;
+mod producing;
 mod protection;
 mod readers;
 mod readiness;
