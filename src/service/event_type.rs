@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use super::error::{Error, ErrorKind};
 use super::payload;
 use crate::message::NewMessage;
+use crate::validation::json::has_number_that_jsonb_changes;
 
 /// An event's aggregate type and name, and the type of its payload.
 ///
@@ -42,7 +43,15 @@ impl<T: Serialize + DeserializeOwned> EventType<T> {
             aggregate_type,
             name,
             content_type: None,
-            encode: |of, id, value| Ok(NewMessage::from_json(of.aggregate_type, id, of.name, payload::encode(value)?)),
+            encode: |of, id, value| {
+                let json = payload::encode(value)?;
+                // A text body arrives byte for byte, and is JSON to every consumer.
+                Ok(if has_number_that_jsonb_changes(&json) {
+                    NewMessage::from_text(of.aggregate_type, id, of.name, json)
+                } else {
+                    NewMessage::from_json(of.aggregate_type, id, of.name, json)
+                })
+            },
             decode: |body| payload::decode(&text(body)?),
         }
     }
@@ -83,8 +92,8 @@ impl<T> EventType<T> {
     /// A message of this type. Messages with the same aggregate id are delivered in order.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidMessage`] if the payload's own type could not read it back, or would
-    /// ignore one of its fields. [`NewMessage::new`] makes no such check.
+    /// [`ErrorKind::InvalidMessage`] if the payload's own type would not read it back as it is, as with
+    /// `Some(f64::NAN)` or a field that is renamed one way. [`NewMessage::new`] makes no such check.
     pub fn message(self, aggregate_id: impl Into<String>, payload: &T) -> Result<NewMessage, Error> {
         (self.encode)(self, aggregate_id.into(), payload)
             .map_err(|problem| ErrorKind::InvalidMessage.because(format!("the payload of {}: {problem}", self.name)))

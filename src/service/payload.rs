@@ -4,23 +4,53 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Deserializer;
 
-/// Fails unless the payload's own type reads back every member that it writes.
+use self::outline::Outline;
+
+mod outline;
+
+/// Fails unless the payload's own type reads back what it writes.
 pub(super) fn encode<T: Serialize + DeserializeOwned>(payload: &T) -> Result<String, String> {
-    let mut json = Vec::new();
-    serde_path_to_error::serialize(payload, &mut serde_json::Serializer::new(&mut json))
-        .map_err(|error| format!("`{}` cannot be written as JSON: check its `Serialize`", error.path()))?;
-    let json = String::from_utf8(json).map_err(|error| error.to_string())?;
+    let json = write(payload)?;
 
     let mut ignored = None;
     let note = |path: serde_ignored::Path<'_>| ignored = Some(path.to_string());
     let read_back: T = serde_ignored::deserialize(&mut Deserializer::from_str(&json), note)
         .or_else(|_| decode(&json))
         .map_err(|problem| format!("its own type cannot read it back: {problem}"))?;
+
+    let (sent, arrived) = (outline(payload)?, outline(&read_back)?);
     // A struct's tag is ignored too, but nothing is lost with it.
-    match ignored.filter(|_| serde_json::to_value(read_back).ok() != serde_json::to_value(payload).ok()) {
-        Some(path) => Err(format!("`{path}` is written but never read: make `Serialize` and `Deserialize` agree")),
-        None => Ok(json),
+    if sent.differences(&arrived).next().is_none() {
+        return Ok(json);
     }
+    if let Some(path) = ignored {
+        return Err(format!("`{path}` is written but never read: make `Serialize` and `Deserialize` agree"));
+    }
+
+    // A serializer that hashes or encrypts a field changes it on every trip, on purpose. A loss happens only once.
+    let Ok(read_twice) = decode::<T>(&write(&read_back)?) else { return Ok(json) };
+    let arrived_twice = outline(&read_twice)?;
+    let lost = sent.differences(&arrived).find(|path| arrived.agrees_at(path, &arrived_twice));
+    lost.map_or(Ok(json), |path| Err(would_change(path)))
+}
+
+fn write(payload: &impl Serialize) -> Result<String, String> {
+    let mut json = Vec::new();
+    serde_path_to_error::serialize(payload, &mut serde_json::Serializer::new(&mut json))
+        .map_err(|error| format!("`{}` cannot be written as JSON: check its `Serialize`", error.path()))?;
+    String::from_utf8(json).map_err(|error| error.to_string())
+}
+
+fn outline(payload: &impl Serialize) -> Result<Outline, String> {
+    Outline::of(payload).map_err(|_| "it cannot be written as JSON: check its `Serialize`".to_owned())
+}
+
+fn would_change(path: &str) -> String {
+    let subject = if path.is_empty() { "it".to_owned() } else { format!("`{path}`") };
+    format!(
+        "{subject} would not arrive as it was sent: JSON has no NaN, infinity or `Some(None)`, and `Serialize` and \
+         `Deserialize` must agree"
+    )
 }
 
 pub(super) fn decode<T: DeserializeOwned>(json: &str) -> Result<T, String> {
@@ -53,7 +83,10 @@ fn without_values(error: &serde_json::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde::Deserialize;
+    use std::collections::{HashMap, HashSet};
+
+    use serde::{Deserialize, Serializer};
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -97,5 +130,97 @@ mod tests {
     fn a_number_that_json_lacks_is_rejected() {
         let error = encode(&Paid { rate: f64::NAN, carrier: None, at: None }).unwrap_err();
         assert_eq!(error, "its own type cannot read it back: `rate`: invalid type, expected f64");
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Field<T> {
+        value: T,
+    }
+
+    #[track_caller]
+    fn assert_changes<T: Serialize + DeserializeOwned>(value: T, path: &str) {
+        assert_eq!(encode(&Field { value }).unwrap_err(), would_change(path));
+    }
+
+    #[test]
+    fn a_value_that_would_arrive_as_none_is_rejected() {
+        assert_changes(Some(f64::NAN), "value");
+        assert_changes(Some(f32::NEG_INFINITY), "value");
+        assert_changes(Some(None::<u8>), "value");
+        assert_changes(vec![None, Some(1.0), Some(f64::NAN)], "value[]");
+        assert_changes(HashMap::from([("rate".to_owned(), Some(f64::NAN))]), "value.rate");
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Renamed {
+        #[serde(rename(serialize = "couponCode"))]
+        coupon: Option<String>,
+        #[serde(default, rename(deserialize = "amount"))]
+        cents: i64,
+    }
+
+    #[test]
+    fn a_field_that_is_renamed_one_way_is_rejected_wherever_it_is() {
+        #[derive(Serialize, Deserialize)]
+        #[serde(tag = "kind")]
+        enum Tagged {
+            Paid(Renamed),
+        }
+
+        #[derive(Serialize, Deserialize)]
+        struct Flat {
+            #[serde(flatten)]
+            inner: Renamed,
+        }
+
+        let with_coupon = || Renamed { coupon: Some("s3cret".to_owned()), cents: 0 };
+        assert_changes(Tagged::Paid(with_coupon()), "value.couponCode");
+        assert_changes(Tagged::Paid(Renamed { coupon: None, cents: 5 }), "value.cents");
+        assert_changes(Flat { inner: with_coupon() }, "value.couponCode");
+        assert!(encode(&with_coupon()).unwrap_err().contains("is written but never read"));
+    }
+
+    #[test]
+    fn sets_small_floats_skipped_fields_and_json_nulls_pass() {
+        #[derive(Serialize, Deserialize)]
+        #[serde(tag = "type")]
+        struct Harmless {
+            tags: HashSet<u32>,
+            prices: HashMap<u128, f32>,
+            #[serde(skip)]
+            _cached: u8,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            absent: Option<u8>,
+            document: Value,
+            metadata: Option<Value>,
+        }
+
+        let harmless = Harmless {
+            tags: (0..100).collect(),
+            prices: HashMap::from([(u128::MAX, 0.1), (1, 16_777_216.0)]),
+            _cached: 1,
+            absent: None,
+            document: json!({"a": null, "b": [null, 1, -1, 0.1, -0.0]}),
+            metadata: Some(Value::Null),
+        };
+        assert_eq!(encode(&harmless).err(), None);
+    }
+
+    #[test]
+    fn a_serializer_may_convert_its_field_but_hides_no_other_loss() {
+        fn digest<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_str(&format_args!("digest of {text}"))
+        }
+
+        #[derive(Serialize, Deserialize)]
+        struct Customer {
+            #[serde(serialize_with = "digest")]
+            email: String,
+            score: Option<f64>,
+        }
+
+        let customer = |score| Customer { email: "a".to_owned(), score };
+        assert_eq!(encode(&customer(None)).unwrap(), r#"{"email":"digest of a","score":null}"#);
+        assert_changes(customer(Some(f64::NAN)), "value.score");
     }
 }

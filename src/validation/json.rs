@@ -1,4 +1,4 @@
-//! JSON text that PostgreSQL would reject, or silently drop part of.
+//! JSON text that PostgreSQL would reject, or silently change.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -43,6 +43,29 @@ pub fn check(json: &str) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Whether valid JSON has a number that `jsonb` would change: it drops the sign of `-0.0`, and makes an integer
+/// of `1e16`. It also spells out `1e-7`, but that reads as the same float.
+pub(crate) fn has_number_that_jsonb_changes(json: &str) -> bool {
+    let mut rest = json;
+    while let Some(at) = rest.find(|sign: char| sign == '"' || sign == '-' || sign.is_ascii_digit()) {
+        rest = &rest[at..];
+        if let Some(behind) = rest.strip_prefix('"') {
+            rest = behind.get(length(behind) + 1..).unwrap_or_default();
+            continue;
+        }
+
+        let end = rest.find(|sign: char| !sign.is_ascii_digit() && !"+-.eE".contains(sign)).unwrap_or(rest.len());
+        let (number, behind) = rest.split_at(end);
+        let is_negative_zero = number.starts_with("-0") && number.trim_matches(['-', '0', '.']).is_empty();
+        let is_scaled_up = number.split_once(['e', 'E']).is_some_and(|(_, exponent)| !exponent.starts_with('-'));
+        if is_negative_zero || is_scaled_up {
+            return true;
+        }
+        rest = behind;
+    }
+    false
 }
 
 /// Truncates a key for an error message.
@@ -118,6 +141,16 @@ mod tests {
             assert!(check(text).unwrap_err().contains(place), "{text}");
         }
         assert_eq!(check(r#"{"a":"\ud83c\udf81 \\ud83c"}"#), Ok(()));
+    }
+
+    #[test]
+    fn only_negative_zero_and_large_floats_are_changed_by_jsonb() {
+        for changed in ["-0.0", "-0", r#"{"a\"":[1,-0.0]}"#, "[1e16]", "-1.5E+300"] {
+            assert!(has_number_that_jsonb_changes(changed), "{changed}");
+        }
+        for kept in ["0.0", "-0.01", "-10", "1e-7", "[true,false,10]", r#"{"1e5":"\" -0.0"}"#] {
+            assert!(!has_number_that_jsonb_changes(kept), "{kept}");
+        }
     }
 
     fn value() -> impl Strategy<Value = Value> {
