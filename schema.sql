@@ -452,7 +452,7 @@ ALTER TABLE outbox_gap ADD CONSTRAINT outbox_gap_pkey
     PRIMARY KEY (source, partition, cause);
 
 --- table outbox_guard
-CREATE UNLOGGED TABLE outbox_guard (
+CREATE TABLE outbox_guard (
     aggregate_id text COLLATE "C" NOT NULL
 );
 
@@ -1389,6 +1389,7 @@ CREATE OR REPLACE FUNCTION outbox_append_copy(m outbox, label bigint)
 AS $function$
 DECLARE
     copy_id bigint;
+    setting text;
 BEGIN
     IF m.ordered THEN
         INSERT INTO outbox_guard (aggregate_id) VALUES (m.aggregate_id)
@@ -1400,9 +1401,11 @@ BEGIN
     m.headers := m.headers - 'outbox-cause' || jsonb_strip_nulls(jsonb_build_object(
         'outbox-original-id', coalesce(m.headers ->> 'outbox:id', m.id::text),
         'outbox:id', (m.headers ->> 'outbox:id') || '-again-' || label));
+    setting := set_config('outbox.guarded', 'on', true);
     INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, ordered)
     VALUES (m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, m.ordered)
     RETURNING id INTO copy_id;
+    setting := set_config('outbox.guarded', '', true);
     INSERT INTO outbox_received (message_id, source, producer_id, aggregate_id, digest)
     SELECT copy_id, r.source, m.headers ->> 'outbox:id', r.aggregate_id, r.digest
     FROM outbox_received AS r WHERE r.message_id = m.id;
@@ -1594,7 +1597,7 @@ BEGIN
                       WHERE a.kind = 'message' AND a.name = wanted::text
                         AND a.action IN ('retry', 'reschedule')) THEN
         PERFORM outbox_apply_reject(wanted, 'was committed after a later message of its aggregate was '
-            'applied: retry it to apply it out of order, or skip it, and install the order guard');
+            'applied: retry it to apply it out of order, or skip it. `outbox migrate` restores the order guard');
     END IF;
     RETURN true;
 END
@@ -3023,12 +3026,14 @@ BEGIN
         END IF;
         setting := set_config('application_name', application, true);
     END IF;
+    setting := set_config('outbox.guarded', 'on', true);
     INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, available_at,
                         ordered)
     VALUES (outbox_enqueue.aggregate_type, outbox_enqueue.aggregate_id, outbox_enqueue.event_type,
             outbox_enqueue.payload, outbox_enqueue.headers, outbox_enqueue.available_at,
             outbox_enqueue.ordered)
     RETURNING id INTO new_id;
+    setting := set_config('outbox.guarded', '', true);
     RETURN new_id;
 END
 $function$;
@@ -3097,11 +3102,13 @@ BEGIN
         setting := set_config('application_name', application, true);
     END IF;
 
+    setting := set_config('outbox.guarded', 'on', true);
     IF error IS NULL THEN
         INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers,
                             available_at, ordered)
         VALUES (aggregate_type, key, event_type, parsed.payload, parsed.headers, due, is_ordered)
         RETURNING id INTO new_id;
+        setting := set_config('outbox.guarded', '', true);
         RETURN new_id;
     END IF;
 
@@ -3112,6 +3119,7 @@ BEGIN
             coalesce(nullif(left(event_type, 1048576), ''), '(missing)'),
             parsed.payload, parsed.headers, due, is_ordered, 'dead', error, codes, now(), 0)
     RETURNING id INTO new_id;
+    setting := set_config('outbox.guarded', '', true);
     INSERT INTO outbox_replaced (message_id, audit_id, original_payload, original_headers,
                                  original_fields)
     VALUES (new_id, 0, payload, headers, jsonb_build_object(
@@ -3463,8 +3471,10 @@ BEGIN
         PERFORM outbox_guard_in_time(NEW.aggregate_id);
     END IF;
     setting := set_config('application_name', application, true);
-    -- its first id was drawn before this waited
-    NEW.id := nextval(ids);
+    -- The id was drawn before the guard was taken, so the guard's last holder may have a higher one.
+    IF NEW.id <> pg_sequence_last_value(ids) THEN
+        NEW.id := nextval(ids);
+    END IF;
     RETURN NEW;
 END
 $function$;
@@ -6674,7 +6684,9 @@ CREATE OR REPLACE FUNCTION outbox_store_insert(messages outbox_incoming[])
 AS $function$
 DECLARE
     gates integer := 0;
+    setting text;
 BEGIN
+    setting := set_config('outbox.guarded', 'on', true);
     INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload, headers,
                         last_error, error_code, status, died_at, newest_at_death)
     OVERRIDING SYSTEM VALUE
@@ -6683,6 +6695,7 @@ BEGIN
            CASE WHEN m.last_error IS NOT NULL THEN now() END,
            CASE WHEN m.last_error IS NOT NULL THEN 0 END
     FROM unnest(messages) AS m;
+    setting := set_config('outbox.guarded', '', true);
     FOR place IN 1 .. cardinality(messages) LOOP
         gates := gates + (messages[place].last_error IS NOT NULL)::integer;
     END LOOP;
@@ -6905,12 +6918,15 @@ BEGIN
     INSERT INTO outbox (aggregate_id) SELECT '' WHERE false;
     producer_id := nextval(pg_get_serial_sequence('outbox', 'id'));
     -- Stored as done: no dispatcher sends it, and one that a test leaves unapplied blocks no other.
+    -- So it needs no order guard, for which parallel tests would wait.
+    PERFORM set_config('outbox.guarded', 'on', true);
     INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, status, done_at)
     VALUES (aggregate_type, aggregate_id, event_type, to_jsonb(data),
             rest || jsonb_build_object('outbox:body', 'text', 'outbox:source', 'test',
                                        'outbox:id', producer_id, 'outbox:time', written),
             'done', now())
     RETURNING id INTO row_id;
+    PERFORM set_config('outbox.guarded', '', true);
 
     -- From here on, this follows the program's webhook. A test compares the two.
     rest := rest - 'outbox-binary';
@@ -7261,9 +7277,9 @@ CREATE OR REPLACE TRIGGER outbox_delete_replaced AFTER DELETE ON outbox REFERENC
     FOR EACH STATEMENT
     EXECUTE FUNCTION outbox_delete_replaced();
 
---- trigger outbox_guard on outbox (optional)
+--- trigger outbox_guard on outbox
 CREATE OR REPLACE TRIGGER outbox_guard BEFORE INSERT ON outbox
-    FOR EACH ROW WHEN (new.ordered)
+    FOR EACH ROW WHEN (new.ordered AND current_setting('outbox.guarded'::text, true) IS DISTINCT FROM 'on'::text)
     EXECUTE FUNCTION outbox_guard_insert();
 
 --- trigger outbox_inbox on outbox (optional)

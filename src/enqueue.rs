@@ -127,7 +127,7 @@ impl NewMessage {
 pub async fn enqueue(tx: &mut Transaction<'_, Postgres>, message: &NewMessage) -> Result<MessageId, EnqueueError> {
     ensure_open(tx)?;
     message.validate().map_err(|source| EnqueueError::Invalid { index: 0, source })?;
-    sqlx::query_file_scalar!(
+    sqlx::query_file!(
         "src/enqueue/sql/enqueue_one.sql",
         message.aggregate_type,
         message.aggregate_id,
@@ -137,6 +137,7 @@ pub async fn enqueue(tx: &mut Transaction<'_, Postgres>, message: &NewMessage) -
         message.available_at,
         message.ordered
     )
+    .map(|row| row.id)
     .fetch_one(&mut **tx)
     .await
     .map_err(EnqueueError::Insert)
@@ -163,7 +164,7 @@ pub async fn enqueue_many(
     }
 
     let column = |text: fn(&NewMessage) -> &String| messages.iter().map(text).cloned().collect::<Vec<_>>();
-    let mut ids = sqlx::query_file!(
+    sqlx::query_file!(
         "src/enqueue/sql/enqueue.sql",
         &column(|m| &m.aggregate_type),
         &column(|m| &m.aggregate_id),
@@ -173,14 +174,10 @@ pub async fn enqueue_many(
         &messages.iter().map(|m| m.available_at).collect::<Vec<_>>() as &[Option<DateTime<Utc>>],
         &messages.iter().map(|m| m.ordered).collect::<Vec<_>>()
     )
-    .map(|row| row.id)
-    .fetch_all(&mut **tx)
+    .map(|row| row.ids)
+    .fetch_one(&mut **tx)
     .await
-    .map_err(EnqueueError::Insert)?;
-
-    // RETURNING has no order of its own, but the ids were drawn in the order given.
-    ids.sort_unstable();
-    Ok(ids)
+    .map_err(EnqueueError::Insert)
 }
 
 #[cfg(test)]

@@ -147,9 +147,7 @@
 //!
 //! * Exactly-once delivery. A lost response or worker can cause a duplicate.
 //! * Order between aggregates.
-//! * Order between concurrent plain `INSERT`s for one aggregate, since ids are assigned before
-//!   commit. [`enqueue`](fn@enqueue) prevents this with a per-aggregate lock, the order guard.
-//! * Order behind a prepared transaction after a crash, unless the table `outbox_guard` is logged.
+//! * Order of an `INSERT` that supplies its own id or disables triggers, since it bypasses the order guard.
 //! * With group batching and without an inbox, order within a request that partially fails.
 //! * Order behind a lost message that no successor names, as when the producer has purged it.
 //!
@@ -257,7 +255,7 @@ pub mod migrate {
     #[doc(inline)]
     pub use crate::schema::{
         InvalidRolePrefix, MigrateError, Migrated, POSTGRES_VERSIONS, RolePrefix, RolesError, SchemaError, check,
-        create_consumer, grant_roles, guard_inserts, known_version, run,
+        create_consumer, grant_roles, known_version, run,
     };
 
     #[doc(hidden)]

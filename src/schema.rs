@@ -13,6 +13,8 @@
 //! * A trigger copies a producer's delay to `scheduled_at`, because backoff, release and unparking
 //!   overwrite `available_at`. `outbox_due_at` is the one definition of when an age starts.
 //! * A new message enters only two of the seven secondary indexes. Released programs rely on all seven.
+//! * The order guard's table is logged, because a prepared transaction must keep its row locks in a crash, and
+//!   `max_prepared_transactions` can be raised at any restart.
 //! * A producer shows the order guard's key in `application_name`. A new guard row is invisible until
 //!   it commits, other roles cannot read a query, and an advisory lock per aggregate would fill the
 //!   lock table in a bulk enqueue.
@@ -48,8 +50,7 @@ pub(crate) use drift::repair::repair;
 #[cfg(feature = "console")]
 pub(crate) use install::installation;
 pub(crate) use install::{
-    check_schema, install_guard, install_roles, migrate, migrate_consumer, migrate_inbox, require_apply,
-    require_apply_for,
+    check_schema, install_roles, migrate, migrate_consumer, migrate_inbox, require_apply, require_apply_for,
 };
 #[cfg(feature = "config-file")]
 pub(crate) use install::{wait_for_predecessors, waits_for_predecessors};
@@ -60,7 +61,7 @@ pub(crate) use roles::{Standing, extend_roles, responder_statement, standing};
 pub(crate) use script::{Membership, grant_memberships};
 pub(crate) use source::{check_identity, set_source, source};
 
-pub use install::{create_consumer, guard_inserts};
+pub use install::create_consumer;
 pub use roles::{InvalidRolePrefix, RolePrefix, RolesError, grant_roles};
 #[doc(hidden)]
 pub use script::Script;

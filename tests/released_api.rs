@@ -133,7 +133,7 @@ fn paths_resolve() {
     paths! { ordered_outbox::metrics => ALL, Family, Kind, Label, Metric, Values }
     paths! { ordered_outbox::migrate =>
         InvalidRolePrefix, MigrateError, Migrated, POSTGRES_VERSIONS, RolePrefix, RolesError,
-        SchemaError, check, create_consumer, grant_roles, guard_inserts, known_version, run
+        SchemaError, check, create_consumer, grant_roles, known_version, run
     }
     paths! { ordered_outbox::migrate::adopt =>
         AdoptError, Adoption, LAST_ROWS, Mark, PayloadAs, Proposal, Refused, STEP, Trial, Unsorted,
@@ -365,7 +365,7 @@ fn methods_and_constants_exist() {
     members! { Store =>
         answer, audit, check_retention, check_routes, check_schema, check_work, check_writable,
         checks, claim, close, connect, connect_through_pooler, contents, death, deaths, finalize,
-        gate_groups, gates, give_back, grant_roles, guard_inserts, head, history, hold, holds,
+        gate_groups, gates, give_back, grant_roles, head, history, hold, holds,
         inversions, is_pooled, is_unrouted, is_writable, known, left, listen, log_in_by, marks,
         migrate, migrate_consumer, new, overtaken, park, pool, purge, purge_turn, reap, recover,
         release, replace, replace_contents, replaced, replaced_contents, retry, sample, session,

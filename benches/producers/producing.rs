@@ -13,7 +13,7 @@ const PAYLOAD: &str = r#"{"order": 42, "total_cents": 1999}"#;
 /// How a message is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// As anybody does, without checks and without the order guard.
+    /// Without checks, and past the order guard.
     Insert,
     /// By the library.
     Enqueue,
@@ -39,7 +39,8 @@ impl Way {
 
 async fn insert(tx: &mut Transaction<'_, Postgres>, aggregate: &str) {
     let insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) \
-                  VALUES ('order', $1, 'OrderPlaced', $2::text::jsonb) RETURNING id";
+                  SELECT 'order', $1, 'OrderPlaced', $2::text::jsonb \
+                  WHERE set_config('outbox.guarded', 'on', true) IS NOT NULL RETURNING id";
     let id: i64 = sqlx::query_scalar(insert).bind(aggregate).bind(PAYLOAD).fetch_one(&mut **tx).await.unwrap();
     assert!(id > 0);
 }

@@ -58,8 +58,7 @@ export class Pipeline {
   }
 
   /**
-   * A plain INSERT, because `outbox_enqueue` would reject an invalid header name. It takes no lock,
-   * so write each order from one caller at a time.
+   * A plain INSERT, because `outbox_enqueue` would reject an invalid header name.
    * @param {import('./orders.mjs').Message[]} messages
    */
   async write(messages) {

@@ -32,16 +32,20 @@ pub(super) const ENQUEUE: &str =
 
 /// Writes the rows of `message` like `outbox_enqueue`, but in one statement, which is ten times faster.
 const INSERT: &str = "guarded AS (
-    SELECT outbox_adopt_lock(array_agg(m.aggregate_id))
+    SELECT outbox_adopt_lock(array_agg(m.aggregate_id)), set_config('outbox.guarded', 'on', true)
     FROM message AS m
     WHERE m.ordered AND (SELECT count(r.id) FROM refused AS r) = 0
-), copied AS (
+), inserted AS (
     INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, available_at, ordered)
     SELECT m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, m.available_at, m.ordered
     FROM message AS m
     WHERE (SELECT count(*) FROM guarded) >= 0
     ORDER BY m.place
     RETURNING id
+), finished AS (
+    SELECT array_agg(id) AS ids, set_config('outbox.guarded', '', true) FROM inserted
+), copied AS (
+    SELECT unnest(ids) AS id FROM finished
 )";
 
 /// Rows from one value of the first order column to another, both included.

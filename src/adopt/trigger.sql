@@ -128,12 +128,13 @@ BEGIN
     IF outbox_is_valid IS NULL THEN
         RETURN NULL;
     ELSIF outbox_is_valid THEN
-        PERFORM outbox_adopt_lock(outbox_batch.keys);
+        PERFORM outbox_adopt_lock(outbox_batch.keys), set_config('outbox.guarded', 'on', true);
         INSERT INTO outbox
             (aggregate_type, aggregate_id, event_type, payload, headers, available_at, ordered)
         SELECT * FROM unnest(outbox_batch.types, outbox_batch.ids, outbox_batch.events,
                              outbox_batch.payloads, outbox_batch.headers, outbox_batch.times,
                              outbox_batch.ordered);
+        PERFORM set_config('outbox.guarded', '', true);
     ELSIF TG_LEVEL = 'ROW' THEN
         @invalid_row@;
     ELSIF TG_OP = 'UPDATE' THEN

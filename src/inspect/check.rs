@@ -109,7 +109,6 @@ async fn check_objects(store: &Store, deadline: Instant, version: i64, checks: &
     checks.extend(roles::check_other_roles(store, deadline).await);
     checks.extend(check_adoptions(store, deadline).await);
     checks.extend(risks::check_ids_until(store, deadline, 0).await);
-    checks.extend(risks::check_two_phase(store, deadline).await);
     checks.extend(risks::check_causes(store, deadline).await);
     checks.extend(risks::check_wal(store, deadline).await);
     checks.extend(check_guard_waits(store, deadline).await);

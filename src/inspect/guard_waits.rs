@@ -14,8 +14,6 @@ const MAX_NAMED: usize = 10;
 /// PostgreSQL cuts an `application_name` to this length.
 const MAX_APPLICATION_BYTES: usize = 63;
 
-const FEATURE_NOT_SUPPORTED: &str = "0A000";
-
 /// The sessions that wait for one aggregate's guard.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct GuardWait {
@@ -53,11 +51,7 @@ pub(crate) struct Holder {
 /// The waits that have lasted a second, longest first.
 pub(crate) async fn guard_waits(store: &Store) -> Result<Vec<GuardWait>, StoreError> {
     let query = sqlx::query_file!("src/inspect/sql/guard_waits.sql");
-    let rows = match query.fetch_all(store.executor()).await {
-        // A standby has no producers, and refuses any statement that names the unlogged guard.
-        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(FEATURE_NOT_SUPPORTED) => Vec::new(),
-        rows => rows.map_err(failed("search for waits for the order guard"))?,
-    };
+    let rows = query.fetch_all(store.executor()).await.map_err(failed("search for waits for the order guard"))?;
 
     let mut waits: Vec<GuardWait> = Vec::new();
     for row in rows {

@@ -14,17 +14,16 @@ pub(crate) const ALL_EVENT_TYPES: &str = "*";
 pub(crate) struct MigrateArgs {
     #[command(flatten)]
     pub(crate) roles: RoleArgs,
-    /// Also install the order guard, a trigger that serializes plain INSERTs per aggregate, as the
-    /// library and `outbox_enqueue` already do. Remove it with `DROP TRIGGER outbox_guard ON outbox`
-    #[arg(long)]
-    pub(crate) order_guard: bool,
+    /// Has no effect: every outbox has the order guard
+    #[arg(long = "order-guard", hide = true)]
+    _order_guard: bool,
     /// Install the consumer schema instead of an outbox: the function `outbox_deduplicate` and its
     /// tables
-    #[arg(long, conflicts_with = "order_guard")]
+    #[arg(long)]
     pub(crate) consumer: bool,
     /// Install an inbox for `outbox receive`, in the schema given by --schema. With --roles, this adds
     /// `PREFIX_receiver` and `_handler`
-    #[arg(long, conflicts_with_all = ["consumer", "order_guard"])]
+    #[arg(long, conflicts_with = "consumer")]
     pub(crate) inbox: bool,
     /// With --inbox: a message is done only once its handler has committed `outbox_apply`, and none
     /// behind it is applied before. A new inbox has this until you pass `--require-apply=false`

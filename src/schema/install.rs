@@ -1,50 +1,16 @@
-//! Installs an outbox, an inbox, a consumer or the order guard in the schema of a store.
+//! Installs an outbox, an inbox or a consumer in the schema of a store.
 
-use sqlx::{Executor as _, PgPool};
+use sqlx::PgPool;
 
 use super::roles::{self, RolePrefix, RolesError};
-use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, SchemaError, defaults, is_lock_conflict, limited, seal};
+use super::{MigrateError, Migrated, SchemaError, defaults, seal};
 use crate::schema;
 use crate::store::Store;
 use crate::store::pool::needs_session;
-use crate::telemetry::repeated::repeated;
 use crate::without_inbox::SCHEMA;
-
-/// The released log target.
-const LOG: &str = "ordered_outbox::migrate::guard";
 
 /// The consumer's table that has the seal.
 const SETTINGS: &str = "outbox_consumer_settings";
-
-pub(super) const TRIGGER: &str = "CREATE OR REPLACE TRIGGER outbox_guard BEFORE INSERT ON outbox \
-                       FOR EACH ROW WHEN (NEW.ordered) EXECUTE FUNCTION outbox_guard_insert()";
-
-/// Extends the order guard to plain `INSERT`s: each waits for other transactions that write to the
-/// same aggregate before it gets its id. Requires a migrated outbox, and waits for long
-/// transactions as [`run`](super::run) does.
-///
-/// # Errors
-/// The role does not own the table, or the database is unavailable.
-pub async fn guard_inserts(pool: &PgPool) -> Result<(), sqlx::Error> {
-    if sqlx::query_file_scalar!("src/schema/sql/has_guard.sql").fetch_one(pool).await? {
-        return Ok(());
-    }
-    let own = limited(pool).await?;
-    let guarded = loop {
-        match own.execute(TRIGGER).await {
-            Err(error) if is_lock_conflict(&error) => {
-                repeated!(
-                    target: LOG, LOCKED_OUT, warn, %error,
-                    "blocked by a long transaction or another migration; retrying"
-                );
-                tokio::time::sleep(LET_PASS).await;
-            }
-            done => break done.map(|_| ()),
-        }
-    };
-    own.close().await;
-    guarded
-}
 
 /// Creates a consumer's tables and functions. Idempotent, and does not require an outbox.
 ///
@@ -95,17 +61,6 @@ pub(crate) async fn migrate_consumer(store: &Store) -> Result<(), sqlx::Error> {
     }
     create_consumer(&store.pool).await?;
     seal::renew(&mut *store.acquire().await?, SETTINGS, SCHEMA).await
-}
-
-/// Serializes plain `INSERT`s per aggregate; see [`migrate::guard_inserts`].
-///
-/// # Errors
-/// As [`migrate::guard_inserts`].
-pub(crate) async fn install_guard(store: &Store) -> Result<(), sqlx::Error> {
-    if store.shares_backends().await? {
-        return Err(needs_session());
-    }
-    guard_inserts(&store.pool).await
 }
 
 /// Creates the roles and grants their privileges; see [`migrate::grant_roles`].
@@ -215,14 +170,6 @@ impl Store {
     /// As [`migrate::create_consumer`](crate::migrate::create_consumer).
     pub async fn migrate_consumer(&self) -> Result<(), sqlx::Error> {
         migrate_consumer(self).await
-    }
-
-    /// Serializes plain `INSERT`s per aggregate; see [`migrate::guard_inserts`](crate::migrate::guard_inserts).
-    ///
-    /// # Errors
-    /// As [`migrate::guard_inserts`](crate::migrate::guard_inserts).
-    pub async fn guard_inserts(&self) -> Result<(), sqlx::Error> {
-        install_guard(self).await
     }
 
     /// Creates the roles and grants their privileges; see [`migrate::grant_roles`](crate::migrate::grant_roles).

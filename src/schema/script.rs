@@ -6,7 +6,7 @@
 use sqlx::migrate::Migration;
 
 use super::roles::{self, RolePrefix, RoleSet};
-use super::{POSTGRES_VERSIONS, defaults, history, inbox, install};
+use super::{POSTGRES_VERSIONS, defaults, history, inbox};
 use crate::store::literal;
 
 /// A script that installs into one schema.
@@ -106,17 +106,17 @@ impl<'a> Script<'a> {
 
     /// Installs or upgrades an outbox.
     #[must_use]
-    pub fn outbox(self, order_guard: bool, roles: Option<&RolePrefix>) -> String {
-        self.install(false, order_guard, roles)
+    pub fn outbox(self, roles: Option<&RolePrefix>) -> String {
+        self.install(false, roles)
     }
 
     /// Installs or upgrades an inbox.
     #[must_use]
     pub fn inbox(self, roles: Option<&RolePrefix>) -> String {
-        Self { allows_another: true, ..self }.install(true, false, roles)
+        Self { allows_another: true, ..self }.install(true, roles)
     }
 
-    fn install(self, is_inbox: bool, order_guard: bool, roles: Option<&RolePrefix>) -> String {
+    fn install(self, is_inbox: bool, roles: Option<&RolePrefix>) -> String {
         let row = |file: &Migration| {
             format!("({},\n'{}',\n{})", history::entry(file), history::stamp(file), verbatim(file.sql.as_str()))
         };
@@ -147,9 +147,6 @@ impl<'a> Script<'a> {
         let changes =
             [inbox::requirement_for(self.required_types, true), inbox::requirement_for(self.waived_types, false)];
         steps.extend(changes.into_iter().filter(|change| !change.is_empty()));
-        if order_guard {
-            steps.push(execute(install::TRIGGER));
-        }
 
         if let Some(prefix) = roles {
             let set = RoleSet::of(is_inbox, self.required_types);
@@ -219,7 +216,7 @@ mod tests {
     #[test]
     fn a_script_has_no_flyway_placeholder() {
         let script = Script::new(Some("${name}"), false);
-        for sql in [script.outbox(true, Some(&RolePrefix::default())), script.consumer()] {
+        for sql in [script.outbox(Some(&RolePrefix::default())), script.consumer()] {
             assert!(!sql.contains("${"));
         }
     }

@@ -16,7 +16,6 @@ use crate::{inspect, schema};
 pub(crate) struct Installation {
     pub(crate) is_inbox: bool,
     pub(crate) is_consumer: bool,
-    pub(crate) has_order_guard: bool,
     pub(crate) allows_another: bool,
     /// `None` without `outbox.toml`, since no service is named then.
     #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "a Rust service adds to the file's"))]
@@ -47,7 +46,6 @@ impl Installation {
         Ok(Self {
             is_inbox,
             is_consumer: args.consumer,
-            has_order_guard: args.order_guard,
             allows_another: args.another,
             listing: system.listing(part),
             removed_services: args.remove_service,

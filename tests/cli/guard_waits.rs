@@ -87,7 +87,6 @@ fn summary(waits: &Value) -> Value {
 async fn every_producer_names_a_new_aggregate() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
-        assert_eq!(Outbox::on(&database).run(&["migrate", "--order-guard"]).code, 0);
         let aggregates = [&WAYS.map(|way| way.0)[..], &["with-many", "with-one"]].concat();
         let holder = Session::holding(&database, &aggregates).await;
         let mut waiters = Vec::new();
@@ -115,7 +114,6 @@ async fn every_producer_names_a_new_aggregate() {
 #[tokio::test]
 async fn producers_keep_their_application_name() {
     let database = Database::new().await;
-    assert_eq!(Outbox::on(&database).run(&["migrate", "--order-guard"]).code, 0);
     let Session { mut connection, .. } = Session::open(&database, "shop").await;
     let mut tx = connection.begin().await.unwrap();
     for (aggregate, sql) in WAYS {

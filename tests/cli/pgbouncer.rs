@@ -231,7 +231,7 @@ async fn the_library_starts_no_session_through_a_pooler() {
     assert!(store.migrate().await.unwrap_err().to_string().contains("connect directly"));
     database.store().await.migrate().await.unwrap();
     store.migrate().await.unwrap();
-    assert!(store.listen().await.is_err() && store.guard_inserts().await.is_err());
+    assert!(store.listen().await.is_err());
     bouncer.assert_no_session_state(1).await;
 }
 

@@ -86,7 +86,7 @@ async fn a_consumer_gets_its_table_and_function_with_and_without_an_outbox_besid
                             outbox().run(&["migrate", "--consumer", "--schema=My consumer"]),
                             outbox().run(&["migrate", "--consumer"]),
                             outbox().run(&["migrate", "--consumer", "--schema=My consumer", "--json"]),
-                            outbox().run(&["migrate", "--consumer", "--order-guard"]),
+                            outbox().run(&["migrate", "--consumer", "--inbox"]),
                         ]
                         .map(|ran| ran.to_string())
                         .join("\n"),
@@ -97,7 +97,7 @@ async fn a_consumer_gets_its_table_and_function_with_and_without_an_outbox_besid
                     exit 1
                     {"consumer":true}
                     exit 0
-                    stderr: outbox: the argument '--consumer' cannot be used with '--order-guard'; see `outbox migrate --help`
+                    stderr: outbox: the argument '--consumer' cannot be used with '--inbox'; see `outbox migrate --help`
                     exit 2
                     "#
                     );

@@ -50,7 +50,7 @@ async fn verify_names_each_finding_and_its_remedy() {
         1 overtaken: unsent, although a later message was sent; inform its consumer, `outbox skip` it if it is dead, `outbox hold` its aggregate if it must no longer be sent
         1 orphan lease: no dispatcher has reclaimed it; start one, or run `outbox check` to see why the running ones claim nothing
         1 stranded head: parked although nothing blocks it; start a dispatcher to unpark it, or report a bug if one is running
-        1 late: not a violation: it was committed after a later message was claimed; use `outbox_enqueue`, or serialize INSERTs per aggregate (`outbox migrate --order-guard`)
+        1 late: not a violation: it was committed after a later message was claimed, so its INSERT bypassed the order guard; `outbox migrate` restores a missing trigger
         1 sent again: not a violation: it was sent more than once, and the first time may have been in order; its consumer may have a duplicate
 
         12 messages verified, 1 of them by the order of their claims

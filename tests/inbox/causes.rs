@@ -60,7 +60,6 @@ fn run(service: &Service, args: &[&str]) -> String {
 async fn every_way_to_enqueue_records_the_cause() {
     for (postgres, _) in Postgres::all() {
         let billing = Service::on(postgres, "billing").await;
-        ordered_outbox::migrate::guard_inserts(billing.outbox.pool()).await.unwrap();
         let ways =
             "SELECT outbox_enqueue('t', 'a', 'e', '1', ordered => false), outbox_enqueue_text('t', 'a', 'e', '1'),
                            outbox_enqueue_bytes('t', 'a', 'e', 'x'),

@@ -109,7 +109,6 @@ async fn the_commit_is_synchronous() {
 #[tokio::test]
 async fn row_ids_advance_after_a_restart() {
     let inbox = Inbox::new().await;
-    inbox.store.guard_inserts().await.unwrap();
     inbox.sql("SELECT setval('outbox_server', 1)").await;
     inbox.receive(&[ours("a", 1)]).await;
     assert_eq!(inbox.each("id > 1e15 AND id IN (SELECT message_id FROM outbox_received)").await, ["t"]);

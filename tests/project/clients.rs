@@ -7,7 +7,7 @@ use ordered_outbox::migrate::Script;
 #[test]
 fn their_schema_sql_is_current() {
     let script = Script::new(Some("OUTBOX_SCHEMA"), false);
-    let migrations = [script.outbox(false, None), script.require_apply(Some(true)).inbox(None)];
+    let migrations = [script.outbox(None), script.require_apply(Some(true)).inbox(None)];
     for placeholder in ["'OUTBOX_SCHEMA'", "last_version CONSTANT integer := "] {
         assert!(migrations.iter().all(|sql| sql.matches(placeholder).count() == 1), "{placeholder}");
     }

@@ -9,7 +9,6 @@ use crate::inbox::{DUPLICATE, Inbox, STORED, assert_has, ours};
 #[tokio::test]
 async fn copies_follow_the_waiting_messages() {
     let shop = Shop::sent("a a").await;
-    shop.store.guard_inserts().await.unwrap();
     shop.write("a").await;
     shop.exits(0, AGAIN);
     let waiting = "SELECT concat(headers ->> 'outbox-original-id') FROM outbox WHERE status = 'pending' ORDER BY id";

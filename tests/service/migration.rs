@@ -113,10 +113,8 @@ async fn it_only_reads_if_nothing_is_pending() {
     let file =
         deployment.file(&format!("login = '{}'\noutbox.order-guard = true", deployment.name), "event-type = 'Step'");
     deployment.migrate(&file).await;
-    assert_eq!(
-        deployment.app.texts("SELECT tgname::text FROM pg_trigger WHERE tgname = 'outbox_guard'").await.len(),
-        1
-    );
+    let guards = "SELECT tgname::text FROM pg_trigger WHERE tgname = 'outbox_guard' AND tgrelid = 'outbox'::regclass";
+    assert_eq!(deployment.app.texts(guards).await.len(), 1);
 
     let read_only = (*deployment.app.pool.connect_options()).clone().options([("default_transaction_read_only", "on")]);
     let service = deployment.service(&PgPool::connect_with(read_only).await.unwrap(), &file);

@@ -198,6 +198,7 @@ async fn a_late_commit_waits_for_an_operator() {
     let app = App::new().await;
     let running = start(app.service().handle_own("order")).await;
     let mut slow = app.pool.begin().await.unwrap();
+    sqlx::query("SET LOCAL outbox.guarded = 'on'").execute(&mut *slow).await.unwrap();
     let insert = r#"INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
                     VALUES ('order', 'a', 'Step', '"1"') RETURNING id"#;
     let id: i64 = sqlx::query_scalar(insert).fetch_one(&mut *slow).await.unwrap();

@@ -12,7 +12,8 @@ use ordered_outbox::{MessageId, Status, Store};
 use serde_json::{Value, json};
 use sqlx::PgConnection;
 use test_support::{
-    Database, Postgres, eventually, execute, expire_leases, ids, insert, kill, replacement, request, rows, seed,
+    Database, Postgres, eventually, execute, expire_leases, ids, insert_unguarded, kill, replacement, request, rows,
+    seed,
 };
 
 /// Of each `(aggregate, event)` the heads are dead.
@@ -236,7 +237,7 @@ async fn overtaking_is_detected_whatever_the_clock_said() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
         let mut late = store.pool().begin().await.unwrap();
-        insert(&mut late, "a").await;
+        insert_unguarded(&mut late, "a").await;
         seed(&store, &[("a", "2")]).await;
         execute(&store, "UPDATE outbox SET created_at = now() + interval '1 hour'").await;
         let sent = internals::claim(&store, &request("w", 10)).await.unwrap().messages;

@@ -7,7 +7,7 @@ use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::Survey;
 use ordered_outbox::{MessageId, Store};
 
-use test_support::{Database, Postgres, execute, ids, insert, request, seed};
+use test_support::{Database, Postgres, execute, ids, insert_unguarded, request, seed};
 
 const NONE: [MessageId; 0] = [];
 
@@ -67,7 +67,7 @@ async fn an_overtaken_insert_blocks_later_messages() {
     for mut outbox in Bounded::all().await {
         outbox.deliver().await;
         let mut late = outbox.store.pool().begin().await.unwrap();
-        assert_eq!(insert(&mut late, "a").await, 2);
+        assert_eq!(insert_unguarded(&mut late, "a").await, 2);
         assert_eq!([outbox.deliver().await, outbox.deliver().await], [Some(1); 2]);
         late.commit().await.unwrap();
         seed(&outbox.store, &[("a", "e")]).await;

@@ -324,12 +324,7 @@ async fn a_late_commit_is_claimed_without_blocking_others() {
     let database = Database::new().await;
     let store = database.store().await;
     let mut late = store.pool().begin().await.unwrap();
-    sqlx::query(
-        "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', 'a', 'e', '1')",
-    )
-    .execute(&mut *late)
-    .await
-    .unwrap();
+    test_support::insert_unguarded(&mut late, "a").await;
     let [a2, b1] = seed(&store, &[("a", "e"), ("b", "e")]).await[..] else { panic!() };
     assert_eq!(claimed(&store, &runs(10)).await, [a2, b1]);
     late.commit().await.unwrap();

@@ -89,7 +89,7 @@ async fn an_upgrade_that_is_rolled_back_leaves_the_server_known() {
     let store = at_version(&database, RELEASED).await;
 
     let mut tx = store.pool().begin().await.unwrap();
-    let upgrade = ordered_outbox::migrate::Script::new(None, false).outbox(false, None);
+    let upgrade = ordered_outbox::migrate::Script::new(None, false).outbox(None);
     tx.execute(sqlx::AssertSqlSafe(upgrade)).await.unwrap();
     tx.rollback().await.unwrap();
 
@@ -191,9 +191,9 @@ async fn producers_that_come_to_another_server_at_the_same_time_get_ids_of_their
         seed(&store, &[("a", "e")]).await;
         arrive_on_another_server(&store).await;
         let before = now(&store).await;
-        let producers = (0..12).map(|_| async {
-            let mut tx = store.pool().begin().await.unwrap();
-            let ids = [insert(&mut tx, "a").await, insert(&mut tx, "a").await];
+        let producers = (0..12).map(async |nth| {
+            let (mut tx, aggregate) = (store.pool().begin().await.unwrap(), format!("order-{nth}"));
+            let ids = [insert(&mut tx, &aggregate).await, insert(&mut tx, &aggregate).await];
             (tx, ids)
         });
         let producers = futures::future::join_all(producers).await;
@@ -310,7 +310,7 @@ async fn an_outbox_of_schema_version_11_is_upgraded_with_its_messages_and_contin
         let mut earlier_release = sqlx::migrate!();
         earlier_release.dangerous_set_table_name("outbox_migrations");
         earlier_release.run_to(11, store.pool()).await.unwrap();
-        store.guard_inserts().await.unwrap();
+        execute(&store, crate::order_guard::RELEASED_TRIGGER).await;
         let before = seed(&store, &[("a", "e"), ("a", "e")]).await;
         store.hold(ordered_outbox::store::HoldKind::Aggregate, "a", "ann", "why").await.unwrap();
 

@@ -5,7 +5,7 @@ use ordered_outbox::{MessageId, Store, internals};
 
 use test_support::queue::Queue;
 use test_support::running::Running;
-use test_support::{Database, Postgres, eventually, execute, ids, insert, request, rows, seed};
+use test_support::{Database, Postgres, eventually, execute, ids, insert_unguarded, request, rows, seed};
 
 async fn claim_all(store: &Store) {
     internals::claim(store, &request("w", 100)).await.unwrap();
@@ -19,12 +19,16 @@ async fn only_a_try_after_a_successor_is_an_inversion() {
         let store = database.store().await;
         let mut late = store.pool().begin().await.unwrap();
         assert_eq!(
-            [insert(&mut late, "a").await, insert(&mut late, "a").await, insert(&mut late, "b").await],
+            [
+                insert_unguarded(&mut late, "a").await,
+                insert_unguarded(&mut late, "a").await,
+                insert_unguarded(&mut late, "b").await
+            ],
             [1, 2, 3]
         );
         assert_eq!(seed(&store, &[("c", "e")]).await, [4]);
         let mut early = store.pool().begin().await.unwrap();
-        assert_eq!(insert(&mut early, "a").await, 5);
+        assert_eq!(insert_unguarded(&mut early, "a").await, 5);
         early.commit().await.unwrap();
         claim_all(&store).await;
         late.commit().await.unwrap();
@@ -89,9 +93,9 @@ async fn a_late_message_is_sent_to_localstack_and_counted() {
     let running = Running::start(&database, queue.url()).await;
     let is_done = async |id: MessageId| rows(&store).await.iter().any(|(of, status, _)| *of == id && status == "done");
     let mut late = store.pool().begin().await.unwrap();
-    let late_id = insert(&mut late, "a").await;
+    let late_id = insert_unguarded(&mut late, "a").await;
     let mut early = store.pool().begin().await.unwrap();
-    let (early_id, other_id) = (insert(&mut early, "a").await, insert(&mut early, "b").await);
+    let (early_id, other_id) = (insert_unguarded(&mut early, "a").await, insert_unguarded(&mut early, "b").await);
     early.commit().await.unwrap();
     eventually("the others are sent", || async { is_done(early_id).await && is_done(other_id).await }).await;
     assert!(running.metrics().await.contains("\noutbox_order_inversions_total 0\n"));

@@ -13,16 +13,20 @@ use test_support::{self, Database, Postgres, eventually, execute, message};
 const BY_FUNCTION: &str = "SELECT outbox_enqueue('order', $1, 'e', '{}')";
 const BY_INSERT: &str = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', $1, 'e', '{}') RETURNING id";
 
+/// What `migrate --order-guard` of 0.9.0 installs.
+pub(crate) const RELEASED_TRIGGER: &str = "CREATE OR REPLACE TRIGGER outbox_guard BEFORE INSERT ON outbox \
+                                           FOR EACH ROW WHEN (NEW.ordered) EXECUTE FUNCTION outbox_guard_insert()";
+
 /// How a producer writes a message.
 #[derive(Clone, Copy, Debug)]
 enum Way {
     Library,
     Many,
     Function,
-    GuardedInsert,
+    Insert,
 }
 
-const WAYS: [Way; 3] = [Way::Library, Way::Function, Way::GuardedInsert];
+const WAYS: [Way; 3] = [Way::Library, Way::Function, Way::Insert];
 
 impl Way {
     async fn write(self, tx: &mut Transaction<'_, Server>, aggregate: &str) -> MessageId {
@@ -31,7 +35,7 @@ impl Way {
             Self::Library => enqueue(tx, &message(aggregate, "e")).await.unwrap(),
             Self::Many => enqueue_many(tx, &[message(aggregate, "e")]).await.unwrap()[0],
             Self::Function => by(BY_FUNCTION).fetch_one(&mut **tx).await.unwrap(),
-            Self::GuardedInsert => by(BY_INSERT).fetch_one(&mut **tx).await.unwrap(),
+            Self::Insert => by(BY_INSERT).fetch_one(&mut **tx).await.unwrap(),
         }
     }
 }
@@ -48,7 +52,6 @@ async fn the_second_transaction_on_an_aggregate_waits_for_the_first_and_others_d
     for (postgres, major) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
-        store.guard_inserts().await.unwrap();
         for first_way in WAYS {
             for second_way in WAYS {
                 let mut first = store.pool().begin().await.unwrap();
@@ -82,6 +85,7 @@ async fn whoever_enqueues_waits_for_the_one_before_without_a_trigger_too() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
+        execute(&store, "DROP TRIGGER outbox_guard ON outbox").await;
         let guard = async || -> Vec<String> {
             sqlx::query_scalar("SELECT ctid::text FROM outbox_guard").fetch_all(store.pool()).await.unwrap()
         };
@@ -106,13 +110,43 @@ async fn whoever_enqueues_waits_for_the_one_before_without_a_trigger_too() {
     }
 }
 
+/// The trigger's function fails here, so a way that passes has not called it.
+#[tokio::test]
+async fn only_a_plain_insert_calls_the_trigger_also_after_another_way_in_its_transaction() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    let failing = "CREATE OR REPLACE FUNCTION outbox_guard_insert() RETURNS trigger LANGUAGE plpgsql \
+                   AS $$ BEGIN RAISE 'the trigger was called'; END $$";
+    execute(&store, failing).await;
+    let assert_called = async |mut tx: Transaction<'_, Server>| {
+        let error = sqlx::query(BY_INSERT).bind("order-3").execute(&mut *tx).await.unwrap_err();
+        assert!(error.to_string().contains("the trigger was called"), "{error}");
+    };
+
+    for way in [Way::Library, Way::Function] {
+        let mut tx = store.pool().begin().await.unwrap();
+        way.write(&mut tx, "order-1").await;
+        assert_called(tx).await;
+    }
+    for messages in [vec![], vec![message("order-1", "e"), message("order-2", "e")]] {
+        let mut tx = store.pool().begin().await.unwrap();
+        assert_eq!(enqueue_many(&mut tx, &messages).await.unwrap().len(), messages.len());
+        assert_called(tx).await;
+    }
+    for payload in ["{}", "no JSON"] {
+        let mut tx = store.pool().begin().await.unwrap();
+        let or_gate = "SELECT outbox_enqueue_or_gate('order', 'order-1', 'e', $1, '{}', now(), true, false)";
+        sqlx::query(or_gate).bind(payload).execute(&mut *tx).await.unwrap();
+        assert_called(tx).await;
+    }
+}
+
 /// An ORM ends its transaction after some seconds and does not say what it waited for.
 #[tokio::test]
 async fn a_wait_that_lock_timeout_ends_says_for_which_aggregate_it_was_and_what_to_do() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
-        store.guard_inserts().await.unwrap();
         let mut first = store.pool().begin().await.unwrap();
         Way::Function.write(&mut first, "order-1").await;
         for statement in [BY_FUNCTION, BY_INSERT] {
@@ -161,7 +195,6 @@ async fn fifty_producers_on_one_aggregate_commit_in_id_order_however_long_each_t
     // not one connection each: other tests want some, too
     let pool = PgPoolOptions::new().max_connections(20).acquire_timeout(Duration::from_mins(5));
     let store = Store::new(pool.connect(database.url()).await.unwrap());
-    store.guard_inserts().await.unwrap();
     let producers = (0..50).map(|nth| {
         let store = store.clone();
         tokio::spawn(async move {

@@ -66,8 +66,8 @@ async fn messages_of_a_dump_keep_ids_and_aggregates_with_and_without_the_order_g
             for options in [&["--data-only", "--table=outbox"][..], &["--data-only", "--table=outbox", "--inserts"]] {
                 let to = Database::on(postgres).await;
                 let store = to.store().await;
-                if is_guarded {
-                    store.guard_inserts().await.unwrap();
+                if !is_guarded {
+                    execute(&store, "DROP TRIGGER outbox_guard ON outbox").await;
                 }
                 restore(&pg_dump, options, &from, &to);
                 assert_eq!(messages(&store).await, dumped, "PostgreSQL {major}, guarded: {is_guarded}, {options:?}");
@@ -130,17 +130,15 @@ async fn a_given_id_is_kept_and_an_id_that_was_drawn_is_drawn_under_the_guard_al
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
-        store.guard_inserts().await.unwrap();
         let mut connection = store.pool().acquire().await.unwrap();
         let several = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) \
                        SELECT 'order', 'a', 'e', '{}' FROM generate_series(1, 3) AS n ORDER BY n DESC RETURNING id";
         let drawn: Vec<MessageId> = sqlx::query_scalar(several).fetch_all(&mut *connection).await.unwrap();
-        // each draws one, and another one under the guard
-        assert_eq!(drawn, [2, 4, 6]);
+        assert_eq!(drawn, [1, 2, 3]);
         let given = "INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload) OVERRIDING SYSTEM VALUE \
-                     VALUES (1, 'order', 'a', 'e', '{}'), (9, 'order', 'b', 'e', '{}') RETURNING id";
+                     VALUES (7, 'order', 'a', 'e', '{}'), (9, 'order', 'b', 'e', '{}') RETURNING id";
         let given: Vec<MessageId> = sqlx::query_scalar(given).fetch_all(&mut *connection).await.unwrap();
-        assert_eq!(given, [1, 9]);
+        assert_eq!(given, [7, 9]);
         let guarded: Vec<String> =
             sqlx::query_scalar("SELECT aggregate_id FROM outbox_guard").fetch_all(&mut *connection).await.unwrap();
         assert_eq!(guarded, ["a"]);

@@ -8,7 +8,7 @@ use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::{ClaimRequest, Extension, Finalized, Finding, HoldKind, Verified};
 use ordered_outbox::{Message, MessageId, Store};
 
-use test_support::{Database, Postgres, execute, expire_leases, insert, kill, request, seed};
+use test_support::{Database, Postgres, execute, expire_leases, insert_unguarded, kill, request, seed};
 
 /// Finding, message, and the later one that was sent before it.
 type Told = (Finding, MessageId, Option<MessageId>);
@@ -245,7 +245,7 @@ async fn a_message_that_was_committed_late_is_reported_and_is_no_violation() {
     let database = Database::new().await;
     let store = database.store().await;
     let mut late = store.pool().begin().await.unwrap();
-    insert(&mut late, "order-1").await;
+    insert_unguarded(&mut late, "order-1").await;
     seed(&store, &[("order-1", "b")]).await;
     sent(&store, &claim(&store, "w").await[0], 1).await;
     late.commit().await.unwrap();
@@ -428,7 +428,7 @@ async fn every_message_that_commits_behind_a_sent_one_is_listed() {
     let store = database.store().await;
     let mut slow = store.pool().begin().await.unwrap();
     for _ in 0..3 {
-        insert(&mut slow, "order-1").await;
+        insert_unguarded(&mut slow, "order-1").await;
     }
     seed(&store, &[("order-1", "e")]).await;
     sent(&store, &claim(&store, "w").await[0], 1).await;

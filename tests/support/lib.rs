@@ -54,10 +54,16 @@ pub async fn seed(store: &Store, messages: &[(&str, &str)]) -> Vec<MessageId> {
     ids
 }
 
-/// Writes one message as a producer does that knows no order guard; returns its id.
+/// Writes one message with a plain INSERT; returns its id.
 pub async fn insert(tx: &mut PgConnection, aggregate_id: &str) -> MessageId {
     let insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', $1, 'e', '{}') RETURNING id";
     sqlx::query_scalar(insert).bind(aggregate_id).fetch_one(tx).await.unwrap()
+}
+
+/// Like [`insert`], but past the order guard, so that the message can commit after a later one.
+pub async fn insert_unguarded(tx: &mut PgConnection, aggregate_id: &str) -> MessageId {
+    sqlx::query("SET LOCAL outbox.guarded = 'on'").execute(&mut *tx).await.unwrap();
+    insert(tx, aggregate_id).await
 }
 
 /// A claim by `owner` of up to `batch_size` heads, one row of an aggregate.

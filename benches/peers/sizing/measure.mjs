@@ -70,7 +70,7 @@ function history(side, { history = 0, isOrdered, perAggregate = 1 }) {
   // Sorted by id, because an index that is filled in key order would be denser than a real one.
   const eachAggregate = 'FROM outbox GROUP BY aggregate_id ORDER BY max(id)'
   const records = {
-    outbox: `INSERT INTO outbox_guard (aggregate_id) SELECT aggregate_id ${eachAggregate}`,
+    outbox: `INSERT INTO outbox_guard (aggregate_id) SELECT aggregate_id ${eachAggregate} ON CONFLICT DO NOTHING`,
     inbox: `
       INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id)
       SELECT id, id, 'bench', id, aggregate_id FROM outbox;

@@ -13,7 +13,7 @@ BEGIN
                       WHERE a.kind = 'message' AND a.name = wanted::text
                         AND a.action IN ('retry', 'reschedule')) THEN
         PERFORM outbox_apply_reject(wanted, 'was committed after a later message of its aggregate was '
-            'applied: retry it to apply it out of order, or skip it, and install the order guard');
+            'applied: retry it to apply it out of order, or skip it. `outbox migrate` restores the order guard');
     END IF;
     RETURN true;
 END

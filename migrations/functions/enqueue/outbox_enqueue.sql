@@ -41,12 +41,14 @@ BEGIN
         END IF;
         setting := set_config('application_name', application, true);
     END IF;
+    setting := set_config('outbox.guarded', 'on', true);
     INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, available_at,
                         ordered)
     VALUES (outbox_enqueue.aggregate_type, outbox_enqueue.aggregate_id, outbox_enqueue.event_type,
             outbox_enqueue.payload, outbox_enqueue.headers, outbox_enqueue.available_at,
             outbox_enqueue.ordered)
     RETURNING id INTO new_id;
+    setting := set_config('outbox.guarded', '', true);
     RETURN new_id;
 END
 $$;

@@ -60,11 +60,13 @@ BEGIN
         setting := set_config('application_name', application, true);
     END IF;
 
+    setting := set_config('outbox.guarded', 'on', true);
     IF error IS NULL THEN
         INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers,
                             available_at, ordered)
         VALUES (aggregate_type, key, event_type, parsed.payload, parsed.headers, due, is_ordered)
         RETURNING id INTO new_id;
+        setting := set_config('outbox.guarded', '', true);
         RETURN new_id;
     END IF;
 
@@ -75,6 +77,7 @@ BEGIN
             coalesce(nullif(left(event_type, 1048576), ''), '(missing)'),
             parsed.payload, parsed.headers, due, is_ordered, 'dead', error, codes, now(), 0)
     RETURNING id INTO new_id;
+    setting := set_config('outbox.guarded', '', true);
     INSERT INTO outbox_replaced (message_id, audit_id, original_payload, original_headers,
                                  original_fields)
     VALUES (new_id, 0, payload, headers, jsonb_build_object(

@@ -1,5 +1,8 @@
 -- This trigger function takes the order guard for a plain INSERT.
 --
+-- Whoever has taken the guard already turns the setting outbox.guarded on for their INSERT, and off
+-- after it. The trigger's condition then skips this function.
+--
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_guard_insert() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER AS $$
@@ -27,8 +30,10 @@ BEGIN
         PERFORM outbox_guard_in_time(NEW.aggregate_id);
     END IF;
     setting := set_config('application_name', application, true);
-    -- its first id was drawn before this waited
-    NEW.id := nextval(ids);
+    -- The id was drawn before the guard was taken, so the guard's last holder may have a higher one.
+    IF NEW.id <> pg_sequence_last_value(ids) THEN
+        NEW.id := nextval(ids);
+    END IF;
     RETURN NEW;
 END
 $$;

@@ -64,12 +64,15 @@ BEGIN
     INSERT INTO outbox (aggregate_id) SELECT '' WHERE false;
     producer_id := nextval(pg_get_serial_sequence('outbox', 'id'));
     -- Stored as done: no dispatcher sends it, and one that a test leaves unapplied blocks no other.
+    -- So it needs no order guard, for which parallel tests would wait.
+    PERFORM set_config('outbox.guarded', 'on', true);
     INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, status, done_at)
     VALUES (aggregate_type, aggregate_id, event_type, to_jsonb(data),
             rest || jsonb_build_object('outbox:body', 'text', 'outbox:source', 'test',
                                        'outbox:id', producer_id, 'outbox:time', written),
             'done', now())
     RETURNING id INTO row_id;
+    PERFORM set_config('outbox.guarded', '', true);
 
     -- From here on, this follows the program's webhook. A test compares the two.
     rest := rest - 'outbox-binary';

@@ -3,7 +3,9 @@ CREATE OR REPLACE FUNCTION outbox_store_insert(messages outbox_incoming[]) RETUR
 LANGUAGE plpgsql AS $$
 DECLARE
     gates integer := 0;
+    setting text;
 BEGIN
+    setting := set_config('outbox.guarded', 'on', true);
     INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload, headers,
                         last_error, error_code, status, died_at, newest_at_death)
     OVERRIDING SYSTEM VALUE
@@ -12,6 +14,7 @@ BEGIN
            CASE WHEN m.last_error IS NOT NULL THEN now() END,
            CASE WHEN m.last_error IS NOT NULL THEN 0 END
     FROM unnest(messages) AS m;
+    setting := set_config('outbox.guarded', '', true);
     FOR place IN 1 .. cardinality(messages) LOOP
         gates := gates + (messages[place].last_error IS NOT NULL)::integer;
     END LOOP;

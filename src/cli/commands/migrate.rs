@@ -58,9 +58,6 @@ pub(crate) async fn execute(typed: MigrateArgs, system: &System, output: Output)
             let problem = "an inbox needs a schema of its own: add --schema, for example --schema=billing";
             return Err(BadUsage::new(problem).into());
         }
-        if args.order_guard && part.is_inbox() {
-            return Err(BadUsage::new("--order-guard is for an outbox: remove it, or select one").into());
-        }
         if args.waive_apply_for.iter().any(|name| args.require_apply_for.contains(name)) {
             return Err(BadUsage::new("a type is both required and waived: remove it from `require-apply-for`").into());
         }
@@ -87,7 +84,7 @@ fn print(wanted: &Installation, database: &DatabaseArgs, output: Output) -> anyh
         let script = script.require_apply(wanted.requires_apply).wait_for_predecessors(wanted.waits_for_predecessors);
         script.event_types(event_types.as_deref()).inbox(prefix)
     } else {
-        script.apply_for(&wanted.required_types, &wanted.waived_types).outbox(wanted.has_order_guard, prefix)
+        script.apply_for(&wanted.required_types, &wanted.waived_types).outbox(prefix)
     };
     output.write_verbatim(&json!({ "sql": sql }), || sql.trim_end().to_owned())
 }
@@ -134,7 +131,7 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
         document["inbox"] = json!(true);
     }
 
-    // First: the order guard and the roles need the functions.
+    // First: the roles need the functions.
     let (mut repaired, mut remaining) = repair(&store).await;
 
     text += &set_services(&store, &wanted, &mut document).await?;
@@ -153,12 +150,6 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
             text = format!("{text}\nit discards all event types but {}", safe(&event_types.join(", ")));
             document["event_types"] = json!(event_types);
         }
-    }
-
-    if wanted.has_order_guard {
-        schema::install_guard(&store).await.context("install the order guard")?;
-        text = format!("{text}\norder guard installed: inserts are serialized per aggregate");
-        document["order_guard"] = json!(true);
     }
 
     if let Some(grants) = &wanted.grants {

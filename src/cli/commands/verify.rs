@@ -145,8 +145,8 @@ const fn remedy(finding: Finding) -> &'static str {
             "parked although nothing blocks it; start a dispatcher to unpark it, or report a bug if one is running"
         }
         Finding::Late => {
-            "not a violation: it was committed after a later message was claimed; use `outbox_enqueue`, \
-             or serialize INSERTs per aggregate (`outbox migrate --order-guard`)"
+            "not a violation: it was committed after a later message was claimed, so its INSERT \
+             bypassed the order guard; `outbox migrate` restores a missing trigger"
         }
         Finding::SentAgain => {
             "not a violation: it was sent more than once, and the first time may have been in order; \

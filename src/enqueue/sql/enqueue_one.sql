@@ -5,6 +5,8 @@
 -- While it takes a guard, application_name shows the aggregate: see inspect/sql/guard_waits.sql.
 -- The last condition reads that setting, takes the guard, and restores the setting, before the id is
 -- drawn. Keeping the setting in a CTE, as enqueue.sql does, would cost 2% more.
+--
+-- outbox.guarded is on during the INSERT, so that the trigger outbox_guard does not take the guard again.
 WITH guarded AS (
     INSERT INTO outbox_guard (aggregate_id)
     SELECT $2::text
@@ -19,4 +21,5 @@ SELECT $1::text, $2::text, $3::text, $4::text::jsonb, $5::text::jsonb, coalesce(
 WHERE set_config('application_name',
                  current_setting('application_name') || (SELECT CASE WHEN count(*) >= 0 THEN '' END FROM guarded),
                  true) IS NOT NULL
-RETURNING id
+  AND set_config('outbox.guarded', 'on', true) IS NOT NULL
+RETURNING id, set_config('outbox.guarded', '', true) AS guarded

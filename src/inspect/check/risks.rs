@@ -14,7 +14,6 @@ use crate::store::error::{Unchecked, query_by};
 const IDS: &str = "message ids";
 const WAL: &str = "write-ahead log";
 const CAUSES: &str = "causes";
-const TWO_PHASE: &str = "two-phase commit";
 
 /// Warns if ids are ahead of the clock, since a recovery relies on it to pass lost ids (P9).
 /// `issued` is an id that the caller knows of, or 0. Read-only, with a 15 s timeout.
@@ -35,21 +34,6 @@ pub(crate) async fn check_ids_until(store: &Store, deadline: Instant, issued: Me
         format_duration(Duration::from_secs(seconds))
     );
     Some(Check::new(IDS, State::Warning, finding))
-}
-
-/// A crash empties an unlogged table, but keeps prepared transactions (P2). Logging the guard
-/// by default would cost every producer WAL.
-pub(crate) async fn check_two_phase(store: &Store, deadline: Instant) -> Option<Check> {
-    let query = sqlx::query_file!("src/inspect/sql/check_two_phase.sql");
-    let table = match query_by(deadline, query.fetch_optional(store.executor())).await {
-        Ok(guard) => guard.filter(|guard| guard.is_at_risk)?.table,
-        Err(failed) => return unknown(failed, TWO_PHASE),
-    };
-    let finding = format!(
-        "max_prepared_transactions is above 0, and a prepared transaction loses its order guard in a crash or a \
-         failover: if producers use two-phase commit, run `ALTER TABLE {table} SET LOGGED`"
-    );
-    Some(Check::new(TWO_PHASE, State::Warning, finding))
 }
 
 /// An inbox recognizes a replay by a header (P11). Before schema 53, a message could be stored without it.

@@ -20,7 +20,7 @@ CROSS JOIN LATERAL (
      ORDER BY o.aggregate_id DESC, o.id DESC
      LIMIT 5)
     UNION ALL
-    -- A plain INSERT leaves no row in outbox_guard.
+    -- Not every aggregate has a row in outbox_guard, which can be emptied at any time.
     (SELECT o.aggregate_id
      FROM outbox AS o
      WHERE o.aggregate_id >= wanted.name AND o.status LIKE 'done'

@@ -210,7 +210,7 @@ fn table(expected: &Object<'_>, found: &str) -> Vec<Drift> {
     let table = expected.name;
     let mut drift = Vec::new();
 
-    if found.starts_with("CREATE UNLOGGED") && !expected.definition.starts_with("CREATE UNLOGGED") {
+    if found.starts_with("CREATE UNLOGGED") {
         drift.push(Drift::manual(
             format!("table {table} is unlogged, so a crash or a failover empties it"),
             format!("ALTER TABLE {table} SET LOGGED; this locks and rewrites the table"),

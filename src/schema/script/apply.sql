@@ -5,6 +5,9 @@ DECLARE
     draws_source CONSTANT boolean := to_regclass('outbox') IS NULL AND last_version >= {keeps_source};
     migration record;
     is_intact boolean;
+    patience CONSTANT text := current_setting('lock_timeout');
+    tables text[] := ARRAY['outbox_guard', 'outbox'];
+    has_first boolean;
 BEGIN
     FOR migration IN
         SELECT version, description, decode(checksum, 'hex') AS checksum, stamp,
@@ -27,9 +30,26 @@ BEGIN
             RAISE EXCEPTION 'the text of migration % was changed: print this script again, and '
                 'run it from a file, without formatting or substitution', migration.version;
         END IF;
-        IF to_regclass('outbox') IS NOT NULL THEN
-            -- The strongest lock first: upgrading a lock later could deadlock with a producer.
-            LOCK TABLE outbox_migrations, outbox IN ACCESS EXCLUSIVE MODE;
+        -- The strongest locks first: taking one later could deadlock with a producer. Producers lock
+        -- the two tables in either order, so the second wait is short, and the next try swaps them.
+        IF to_regclass('outbox_guard') IS NOT NULL AND has_first IS NULL THEN
+            LOCK TABLE outbox_migrations IN ACCESS EXCLUSIVE MODE;
+            FOR try IN 1 .. 20 LOOP
+                has_first := false;
+                BEGIN
+                    EXECUTE format('LOCK TABLE %I IN ACCESS EXCLUSIVE MODE', tables[1]);
+                    has_first := true;
+                    PERFORM set_config('lock_timeout', '50ms', true);
+                    EXECUTE format('LOCK TABLE %I IN ACCESS EXCLUSIVE MODE', tables[2]);
+                    PERFORM set_config('lock_timeout', patience, true);
+                    EXIT;
+                EXCEPTION WHEN lock_not_available THEN
+                    IF try = 20 OR NOT has_first THEN
+                        RAISE;
+                    END IF;
+                    tables := ARRAY[tables[2], tables[1]];
+                END;
+            END LOOP;
         END IF;
         EXECUTE migration.stamp || migration.body;
         IF draws_source AND migration.version = {stores_source} THEN

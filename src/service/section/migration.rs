@@ -117,11 +117,6 @@ impl PartMigration<'_> {
         }
 
         self.try_to(schema::require_apply_for(self.store, &wanted.required_types, true).await);
-        if wanted.has_order_guard
-            && let Err(error) = schema::install_guard(self.store).await
-        {
-            self.warn(&format!("the order guard is missing ({error}): run {} as the owner", self.command()));
-        }
 
         let row_security = self.try_to(schema::row_security::warning(self.store).await).flatten();
         row_security.inspect(|finding| self.warn(finding));

@@ -58,7 +58,7 @@ async fn roles_and_the_order_guard_are_installed() {
     for (postgres, _) in Postgres::all() {
         let database = Database::unmigrated(postgres).await;
         let store = database.store().await;
-        run(&store, &script(&["--roles=printed", "--order-guard"]).repeat(2)).await;
+        run(&store, &script(&["--roles=printed"]).repeat(2)).await;
         let insert = "SET LOCAL ROLE printed_producer; \
                       INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('t', 'a', 'e', '1')";
         run(&store, insert).await;

@@ -266,8 +266,8 @@ async fn the_runbook_works_without_the_file() {
 async fn every_suggestion_works_with_the_file() {
     let system = System::new("").await;
     let mut commands = in_the_program();
-    // The first is only for an outbox, as in the runbook. The file cannot describe a consumer without an inbox.
-    commands.retain(|command| !["outbox migrate --order-guard", "outbox migrate --consumer"].contains(&&**command));
+    // The file cannot describe a consumer without an inbox.
+    commands.retain(|command| command != "outbox migrate --consumer");
     assert_accepted(&Shell::with_file(&system).set("OUTBOX_SERVICE", "bank.ledger"), &commands);
 }
 

@@ -67,9 +67,11 @@ async fn sequences_are_repaired() {
 async fn triggers_are_repaired() {
     assert_repaired(&[
         ("DROP TRIGGER outbox_other_server ON outbox", "outbox_other_server on outbox is missing"),
+        ("DROP TRIGGER outbox_guard ON outbox", "outbox_guard on outbox is missing"),
         ("ALTER TABLE outbox ENABLE REPLICA TRIGGER outbox_unordered", "ENABLE REPLICA"),
         (
-            "CREATE TRIGGER outbox_guard AFTER INSERT ON outbox FOR EACH ROW EXECUTE FUNCTION outbox_guard_insert()",
+            "CREATE OR REPLACE TRIGGER outbox_guard AFTER INSERT ON outbox \
+             FOR EACH ROW EXECUTE FUNCTION outbox_guard_insert()",
             "outbox_guard AFTER INSERT",
         ),
         ("ALTER TABLE outbox DISABLE TRIGGER ALL", "DISABLE TRIGGER outbox_guard"),
@@ -261,13 +263,12 @@ async fn a_renamed_schema_is_repaired() {
 #[tokio::test]
 async fn harmless_changes_are_no_drift() {
     let changes = "ALTER TABLE outbox ADD note text, SET (fillfactor = 70), ENABLE ALWAYS TRIGGER outbox_wake, \
-                   VALIDATE CONSTRAINT outbox_row_valid; ALTER TABLE outbox_guard SET LOGGED; \
+                   VALIDATE CONSTRAINT outbox_row_valid; \
                    CREATE INDEX ON outbox (created_at); ALTER INDEX outbox_done SET (fillfactor = 70); \
                    CREATE TRIGGER t BEFORE DELETE ON outbox FOR EACH ROW EXECUTE FUNCTION swallow(); \
                    COMMENT ON TRIGGER t ON outbox IS 'outbox: reviewed'; CREATE PUBLICATION p FOR ALL TABLES";
     each_outbox(async |database, store| {
         run(store, &format!("{SWALLOW}; {changes}")).await;
-        store.guard_inserts().await.unwrap();
         store.migrate_consumer().await.unwrap();
         let url = format!("{}?options=-c%20quote_all_identifiers%3Don", database.url());
         assert_eq!(troubles(&Store::connect(&url, 3).await.unwrap()).await, []);
@@ -298,7 +299,7 @@ async fn an_upgraded_schema_has_no_drift() {
             let mut released = sqlx::migrate!();
             released.dangerous_set_table_name("outbox_migrations");
             released.run_to(version, store.pool()).await.unwrap();
-            store.guard_inserts().await.unwrap();
+            run(&store, crate::order_guard::RELEASED_TRIGGER).await;
             seed(&store, &[("order-1", "a")]).await;
             store.migrate().await.unwrap();
             assert_eq!(troubles(&store).await, []);

@@ -26,7 +26,6 @@ async fn generate(postgres: Postgres) -> String {
     let required = objects(&store).await;
     store.migrate_inbox().await.unwrap();
     store.require_apply(true).await.unwrap();
-    store.guard_inserts().await.unwrap();
     let mut file = HEADER.to_owned();
     for object in objects(&store).await {
         let optional = if required.contains(&object) { "" } else { " (optional)" };

@@ -155,12 +155,7 @@ async fn a_late_commit_goes_first_and_unparks_its_successor() {
     let (database, store) = outbox(Postgres::Latest, &["a"]).await;
     let mut producer = connect(&database).await;
     let mut late = producer.begin().await.unwrap();
-    sqlx::query(
-        "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', 'a', 'e', '1')",
-    )
-    .execute(&mut *late)
-    .await
-    .unwrap();
+    test_support::insert_unguarded(&mut late, "a").await;
     seed(&store, &[("a", "e")]).await;
     let parker = Statement::park().hold_up(&database, &store).await;
     late.commit().await.unwrap();
