@@ -1223,7 +1223,7 @@ groups:
           summary: >-
             {{ with $labels.outbox }}{{ . }}: {{ end }}Subscribers of {{ $labels.queue }} may have
             missed messages within the last hour.
-          description: SNS accepted unsafe attribute values, and a subscription filters on attributes.
+          description: SNS accepted unsafe attribute values, and a subscription filters on them.
           runbook_url: docs/operations/runbook.md#outboxunsafeattributes
           console_url: *overview
 
@@ -1232,12 +1232,12 @@ groups:
         expr: |
           sum by (namespace, outbox, queue) (
             (
-              max_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1h])
-              unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1d] offset 1h) > 0
+              max_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter="unknown"}[1h])
+              unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter="unknown"}[1d] offset 1h) > 0
             ) or (
-              outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"} > 0
+              outbox_unsafe_attribute_messages_total{job="outbox", filter="unknown"} > 0
               and on (namespace, instance) time() - process_start_time_seconds < 3600
-            ) or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1h])
+            ) or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter="unknown"}[1h])
           ) > 0
         labels:
           severity: ticket
@@ -1246,7 +1246,7 @@ groups:
             {{ with $labels.outbox }}{{ . }}: {{ end }}Subscribers of {{ $labels.queue }} may have
             missed messages within the last hour.
           description: >-
-            SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
+            SNS accepted unsafe attribute values, and the filters cannot be read.
           runbook_url: docs/operations/runbook.md#outboxunsafeattributes
           console_url: *overview
 

@@ -15,7 +15,7 @@ tests:
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *new}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *new}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *new}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="body"}', values: *new}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *new}
     promql_expr_test:
       - eval_time: 5m
         expr: &firing count by (alertname, severity) (ALERTS{alertstate="firing", alertname!="OutboxDispatcherAbsent"})
@@ -41,7 +41,7 @@ tests:
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *back}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *back}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *back}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="body"}', values: *back}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *back}
     promql_expr_test:
       - {eval_time: 68m, expr: *firing, exp_samples: []}
       - {eval_time: 71m, expr: *firing, exp_samples: *all}
@@ -56,7 +56,7 @@ tests:
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *same}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *same}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *same}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="body"}', values: *same}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *same}
       - {series: 'process_start_time_seconds{job="outbox", instance="a"}', values: '0x69 4190x65'}
     promql_expr_test:
       - {eval_time: 68m, expr: *firing, exp_samples: []}
@@ -74,7 +74,7 @@ tests:
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *further}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *further}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *further}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="body"}', values: *further}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *further}
       - {series: 'process_start_time_seconds{job="outbox", instance="a"}', values: '0x75'}
     promql_expr_test:
       - {eval_time: 68m, expr: *firing, exp_samples: []}
@@ -90,7 +90,7 @@ tests:
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *gap}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *gap}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *gap}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="body"}', values: *gap}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *gap}
       - {series: 'process_start_time_seconds{job="outbox", instance="a"}', values: '0x4 stale _x64 0x5'}
     promql_expr_test:
       - {eval_time: 71m, expr: *firing, exp_samples: []}
@@ -105,7 +105,7 @@ tests:
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *old}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *old}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *old}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="body"}', values: *old}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *old}
       - {series: 'process_start_time_seconds{job="outbox", instance="b"}', values: '_x70 4190x5'}
       - {series: 'process_start_time_seconds{job="outbox", namespace="staging", instance="a"}', values: '_x70 4190x5'}
     promql_expr_test:

@@ -219,7 +219,7 @@ tests:
       - {series: 'outbox_route_conflicts{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x34'}
       - {series: 'outbox_receiver_paused{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x34'}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="sns:t", filter="attributes"}', values: '1x34'}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="sns:t", filter="body"}', values: '1x34'}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="sns:t", filter="unknown"}', values: '1x34'}
       - {series: 'outbox_breaker_state{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="q.fifo"}', values: '2x34'}
       - {series: 'outbox_end_to_end_seconds_count{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="q.fifo"}', values: '0+1x34'}
       - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", namespace="prod", outbox="shard-1", instance="a", le="0.25"}', values: '0x34'}
@@ -237,7 +237,7 @@ tests:
       - {series: 'outbox_route_conflicts{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
       - {series: 'outbox_receiver_paused{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="sns:t", filter="attributes"}', values: '0x34'}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="sns:t", filter="body"}', values: '0x34'}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="sns:t", filter="unknown"}', values: '0x34'}
       - {series: 'outbox_breaker_state{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="q.fifo"}', values: '0x34'}
       - {series: 'outbox_end_to_end_seconds_count{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="q.fifo"}', values: '0+1x34'}
       - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", namespace="prod", outbox="shard-2", instance="a", le="0.25"}', values: '0+999x34'}
@@ -255,7 +255,7 @@ tests:
       - {series: 'outbox_route_conflicts{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
       - {series: 'outbox_receiver_paused{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="sns:t", filter="attributes"}', values: '0x34'}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="sns:t", filter="body"}', values: '0x34'}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="sns:t", filter="unknown"}', values: '0x34'}
       - {series: 'outbox_breaker_state{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="q.fifo"}', values: '0x34'}
       - {series: 'outbox_end_to_end_seconds_count{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="q.fifo"}', values: '0+1x34'}
       - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", namespace="staging", outbox="shard-1", instance="a", le="0.25"}', values: '0+999x34'}

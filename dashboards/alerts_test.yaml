@@ -1476,7 +1476,7 @@ tests:
             exp_annotations:
               summary: "Subscribers of sns:a may have missed messages within the last hour."
               description: >-
-                SNS accepted unsafe attribute values, and a subscription filters on attributes.
+                SNS accepted unsafe attribute values, and a subscription filters on them.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
               console_url: http://127.0.0.1:9470/
       - {eval_time: 126m, alertname: OutboxUnsafeAttributes}
@@ -1494,17 +1494,17 @@ tests:
             exp_annotations:
               summary: "Subscribers of sns:a may have missed messages within the last hour."
               description: >-
-                SNS accepted unsafe attribute values, and a subscription filters on attributes.
+                SNS accepted unsafe attribute values, and a subscription filters on them.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
               console_url: http://127.0.0.1:9470/
       - {eval_time: 61m, alertname: OutboxUnsafeAttributes}
 
-  - name: an unsafe message behind an unknown or a body filter is a ticket
+  - name: an unsafe message behind an unknown filter is a ticket
     interval: 1m
     input_series:
       - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}'
         values: '0 1x3'
-      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:b", filter="body"}'
+      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:b", filter="unknown"}'
         values: '0 1x3'
     alert_rule_test:
       - eval_time: 2m
@@ -1514,22 +1514,20 @@ tests:
             exp_annotations:
               summary: "Subscribers of sns:a may have missed messages within the last hour."
               description: >-
-                SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
+                SNS accepted unsafe attribute values, and the filters cannot be read.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
               console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: ticket, queue: "sns:b"}
             exp_annotations:
               summary: "Subscribers of sns:b may have missed messages within the last hour."
               description: >-
-                SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
+                SNS accepted unsafe attribute values, and the filters cannot be read.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
               console_url: http://127.0.0.1:9470/
 
-  - name: unsafe messages without a filter, or of another job, are no alert
+  - name: unsafe messages of another job are no alert
     interval: 1m
     input_series:
-      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="none"}'
-        values: '0+5x3'
       - series: 'outbox_unsafe_attribute_messages_total{job="other", instance="a", queue="sns:a", filter="attributes"}'
         values: '0+5x3'
     alert_rule_test:

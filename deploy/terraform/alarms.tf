@@ -37,7 +37,7 @@ locals {
     }
     invalid-attributes = {
       metric      = "NumberOfNotificationsFilteredOut-InvalidAttributes"
-      description = "A filter dropped messages with unsafe attributes. Set --sns-safe-attributes, then run outbox reconcile and outbox resend missing."
+      description = "A filter dropped messages with invalid attributes. Correct their producer, then run outbox reconcile and outbox resend missing."
     }
   }
 }

@@ -12,7 +12,7 @@ locals {
     {
       defaults = merge(
         { queueUrl = local.destination },
-        # Also without filters: one can be added at any time, and drops unsafe attributes silently.
+        # Also without filters: one can be added at any time, and SNS documents no number as large as an id.
         { for _ in aws_sns_topic.topic : "settings" => { snsSafeAttributes = true } },
       )
     },

@@ -37,8 +37,7 @@ pub(crate) struct DispatchArgs {
     /// Expected messages per second to the busiest queue or topic, checked against its throughput limit
     #[arg(long, env = "OUTBOX_EXPECTED_RATE", hide_env_values = true, value_name = "MESSAGES", value_parser = number)]
     expected_rate: Option<u32>,
-    /// Send attributes to topics in a form that filter policies do not drop: values with quotes, backslashes,
-    /// control characters or emoji as Binary, and outbox-id as a String
+    /// Send outbox-id to topics as a String, since SNS documents numbers only up to 10^9
     #[arg(long, env = "OUTBOX_SNS_SAFE_ATTRIBUTES", hide_env_values = true)]
     #[arg(action = clap::ArgAction::SetTrue, value_parser = boolean)]
     sns_safe_attributes: bool,

@@ -250,7 +250,7 @@ pub(crate) const DEDUP_WINDOW_EXCEEDED: Metric = own(
 pub(crate) const UNSAFE_ATTRIBUTES: Metric = own(
     "outbox_unsafe_attribute_messages_total",
     Kind::Counter,
-    &[QUEUE, Label { name: "filter", values: Values::Known(&["attributes", "body", "unknown", "none"]) }],
+    &[QUEUE, Label { name: "filter", values: Values::Known(&["attributes", "unknown"]) }],
     "Messages that SNS accepted with an attribute value for which a filter policy may drop them",
 );
 pub(crate) const UNLINKED: Metric = own(

@@ -34,6 +34,10 @@ pub use error::SnsError;
 ///
 /// Group id, deduplication id, body and attributes are the same as for
 /// [`SqsPublisher`](super::sqs::SqsPublisher). Subscriptions with raw delivery receive them unchanged.
+///
+/// The exception is a value with a double quote, a backslash, a control character or a character above U+FFFF. As a
+/// `String`, it would make a filter policy drop the message, so it is sent as `Binary`, in UTF-8. A policy cannot
+/// match such an attribute.
 #[derive(Clone)]
 pub struct SnsPublisher {
     shared: Arc<Shared>,
@@ -109,14 +113,10 @@ impl SnsPublisher {
         connect::connect_lazy(&AwsConfig::at(endpoint), &routes, source, publish_timeout).await
     }
 
-    /// Sends attributes in a form that subscriptions with a filter policy do not drop.
-    ///
-    /// A value with a double quote, a backslash, a control character or a character above U+FFFF
-    /// is sent as `Binary`, in UTF-8. A policy cannot match such an attribute. `outbox-id` is sent
-    /// as a `String`, because SNS documents numbers only up to 10^9.
+    /// Sends `outbox-id` as a `String`, because SNS documents numbers only up to 10^9.
     #[must_use]
     pub fn with_safe_attributes(self) -> Self {
-        let topics = Topics { safe_attributes: true, ..self.batches.service.clone() };
+        let topics = Topics { sends_id_as_string: true, ..self.batches.service.clone() };
         Self { batches: Arc::new(Batches::new(topics, &self.batches.source)), ..self }
     }
 
@@ -127,7 +127,7 @@ impl SnsPublisher {
     }
 
     /// Checks the credentials, every topic, its subscriptions and their queues. Publishes nothing,
-    /// and takes at most 80 s. Ignore the `unsafe attributes` warning if you use
+    /// and takes at most 80 s. Ignore the `large ids` warning if you use
     /// [`with_safe_attributes`](Self::with_safe_attributes).
     ///
     /// Send permission is tested with a message that has no group id, which SNS rejects after
@@ -196,9 +196,7 @@ impl Publisher for SnsPublisher {
         let (outcomes, exposed) = futures::join!(self.batches.publish(destination, messages), lookup);
         let Some((exposure, filters)) = exposed else { return outcomes };
         for ((message, names), outcome) in messages.iter().zip(&unsafe_names).zip(&outcomes) {
-            let risk =
-                if topics.safe_attributes { filters.risk_as_binary(names) } else { Some(filters.risk_as_string()) };
-            if let Some(filter) = risk.filter(|_| outcome.is_published() && !names.is_empty()) {
+            if let Some(filter) = filters.risk(names).filter(|_| outcome.is_published()) {
                 exposure.report(message.id, names, filter);
             }
         }
@@ -214,9 +212,9 @@ impl Client for SnsPublisher {
 
 /// The findings of [`SnsPublisher::checks`], for a publisher with safe attributes.
 pub(super) fn with_safe_attributes(mut checks: Vec<Check>) -> Vec<Check> {
-    for check in checks.iter_mut().filter(|check| check.name == "unsafe attributes") {
+    for check in checks.iter_mut().filter(|check| check.name == subscriptions::LARGE_IDS) {
         check.state = State::Ok;
-        check.finding = "sent in a form that a FilterPolicy on other attributes does not drop".into();
+        check.finding = "outbox-id is sent as a String".into();
     }
     checks
 }

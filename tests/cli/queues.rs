@@ -69,9 +69,12 @@ async fn a_short_retention_does_not_refuse_a_start() {
     assert!(ran.stderr.contains("queue retention"), "{ran}");
 }
 
-async fn filtered_topic() -> Topic {
+const BY_EVENT: &str = r#"{"event-type": ["paid"]}"#;
+const BY_EVENT_OR_NOTE: &str = r#"{"$or": [{"event-type": ["paid"]}, {"note": ["urgent"]}]}"#;
+
+async fn filtered_topic(policy: &str) -> Topic {
     let mut topic = Topic::alone().await;
-    topic.subscribe(Queue::fifo().await, &[("FilterPolicy", r#"{"event-type": ["paid"]}"#)]).await;
+    topic.subscribe(Queue::fifo().await, &[("FilterPolicy", policy)]).await;
     topic
 }
 
@@ -82,7 +85,7 @@ async fn enqueue_unsafe_header(database: &Database) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unsafe_attribute_is_logged_without_its_value() {
-    let (database, topic) = (Database::new().await, filtered_topic().await);
+    let (database, topic) = (Database::new().await, filtered_topic(BY_EVENT_OR_NOTE).await);
     enqueue_unsafe_header(&database).await;
     let outbox = Outbox::on(&database).with_aws().env("OUTBOX_LOG", "info,ordered_outbox=trace");
     let ran = outbox.run(&["run", "--drain", "--json", "--topic-arn", topic.arn()]);
@@ -95,7 +98,7 @@ async fn an_unsafe_attribute_is_logged_without_its_value() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_unsafe_attribute_counter_rises_from_zero() {
-    let (database, topic) = (Database::new().await, filtered_topic().await);
+    let (database, topic) = (Database::new().await, filtered_topic(BY_EVENT_OR_NOTE).await);
     let running = Running::start(&database, topic.arn()).await;
     let name = topic.arn().rsplit(':').next().unwrap();
     let series = format!(r#"outbox_unsafe_attribute_messages_total{{queue="sns:{name}",filter="attributes"}}"#);
@@ -105,10 +108,10 @@ async fn the_unsafe_attribute_counter_rises_from_zero() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn safe_attributes_are_sent_without_a_warning() {
-    let (database, topic) = (Database::new().await, filtered_topic().await);
+async fn an_unsafe_attribute_passes_a_filter_on_others_without_a_warning() {
+    let (database, topic) = (Database::new().await, filtered_topic(BY_EVENT).await);
     enqueue_unsafe_header(&database).await;
-    let outbox = Outbox::on(&database).with_aws().env("OUTBOX_SNS_SAFE_ATTRIBUTES", "yes");
+    let outbox = Outbox::on(&database).with_aws();
     let ran = outbox.run(&["run", "--drain", "--topic-arn", topic.arn()]);
     assert!(ran.code == 0 && !ran.stderr.contains("unsafe"), "{ran}");
     assert_eq!(topic.receive(1).await[0].attributes["note"], ("Binary".into(), "\"hunter2\"".into()));
@@ -116,7 +119,7 @@ async fn safe_attributes_are_sent_without_a_warning() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_documented_query_lists_unsafe_messages() {
-    let (database, topic) = (seeded().await, filtered_topic().await);
+    let (database, topic) = (seeded().await, filtered_topic(BY_EVENT).await);
     enqueue_unsafe_header(&database).await;
     Outbox::on(&database).with_aws().run(&["run", "--drain", "--topic-arn", topic.arn()]);
     let manual = include_str!("../../docs/reference/routes.md");

@@ -15,6 +15,7 @@ use test_support::sqs::{Fault, Sqs};
 use test_support::topic::Topic;
 
 const BY_EVENT: (&str, &str) = ("FilterPolicy", r#"{"event-type": [{"prefix": "Order"}]}"#);
+const BY_NOTE: (&str, &str) = ("FilterPolicy", r#"{"note": [{"prefix": "a"}]}"#);
 const LARGE_ID: i64 = 1_798_163_348_000_001;
 const NOTHING: [&str; 0] = [];
 
@@ -41,6 +42,10 @@ async fn failing(operation: &'static str, fault: Fault) -> Topic {
 
 fn with_note(note: impl Into<Value>) -> Message {
     Message { headers_json: json!({"note": note.into()}).to_string(), ..claimed(LARGE_ID, "order-1", "{}") }
+}
+
+fn with_unsafe_type() -> Message {
+    Message { event_type: "App\\Paid".into(), ..with_note("a") }
 }
 
 /// Publishes a message with this outcome, and returns the `filter` labels under which it was counted.
@@ -75,8 +80,8 @@ async fn received<const N: usize>(topic: &Topic, names: [&str; N]) -> [String; N
 }
 
 #[tokio::test]
-async fn unsafe_headers_are_counted() {
-    let (_topic, publisher) = subscribed(&[BY_EVENT]).await;
+async fn unsafe_headers_are_counted_if_a_filter_refers_to_them() {
+    let (_topic, publisher) = subscribed(&[BY_NOTE]).await;
     for note in json!(["a\tb", "a\"b", "a\\b", "a\nb", "a\rb", "🙂", {"a": 1}, ["a"]]).as_array().unwrap() {
         assert_eq!(counted(&publisher, with_note(note.clone())).await, ["attributes"], "{note}");
     }
@@ -84,7 +89,8 @@ async fn unsafe_headers_are_counted() {
 
 #[tokio::test]
 async fn unsafe_event_and_aggregate_types_are_counted() {
-    let (_topic, publisher) = subscribed(&[BY_EVENT]).await;
+    let (_topic, publisher) =
+        subscribed(&[("FilterPolicy", r#"{"event-type": ["a"], "aggregate-type": ["b"]}"#)]).await;
     let event = Message { event_type: "App\\OrderPaid".into(), ..with_note("a") };
     let aggregate = Message { aggregate_type: "\"order\"".into(), ..with_note("a") };
     for message in [event, aggregate] {
@@ -94,23 +100,23 @@ async fn unsafe_event_and_aggregate_types_are_counted() {
 
 #[tokio::test]
 async fn ordinary_values_are_not_counted() {
-    let (_topic, publisher) = subscribed(&[BY_EVENT]).await;
+    let (_topic, publisher) = subscribed(&[BY_NOTE]).await;
     for note in json!(["it's a=b&c", "größe 注文", 5, true, [1, 2]]).as_array().unwrap() {
         assert_eq!(counted(&publisher, with_note(note.clone())).await, NOTHING, "{note}");
     }
 }
 
 #[tokio::test]
-async fn a_body_filter_has_its_own_label() {
-    let (_topic, publisher) = subscribed(&[BY_EVENT, ("FilterPolicyScope", "MessageBody")]).await;
-    assert_eq!(counted(&publisher, with_note("\t")).await, ["body"]);
+async fn a_body_filter_refers_to_no_attribute() {
+    let (_topic, publisher) = subscribed(&[BY_NOTE, ("FilterPolicyScope", "MessageBody")]).await;
+    assert_eq!(counted(&publisher, with_note("\t")).await, NOTHING);
 }
 
 #[tokio::test]
 async fn a_filter_added_after_the_start_is_noticed() {
     let (mut topic, publisher) = subscribed(&[]).await;
-    assert_eq!(counted(&publisher, with_note("\t")).await, ["none"]);
-    topic.subscribe(Queue::fifo().await, &[BY_EVENT]).await;
+    assert_eq!(counted(&publisher, with_note("\t")).await, NOTHING);
+    topic.subscribe(Queue::fifo().await, &[BY_NOTE]).await;
     expire_cache().await;
     assert_eq!(counted(&publisher, with_note("\t")).await, ["attributes"]);
 }
@@ -120,7 +126,7 @@ async fn without_privileges_the_filter_is_unknown() {
     for denied in ["ListSubscriptionsByTopic", "GetSubscriptionAttributes"] {
         let topic = Topic::fifo_on(Server::Breakable).await;
         script_filter(&topic, Some(denied));
-        assert_eq!(counted(&connect(&topic, PUBLISH_TIMEOUT).await, with_note("\t")).await, ["unknown"], "{denied}");
+        assert_eq!(counted(&connect(&topic, PUBLISH_TIMEOUT).await, with_unsafe_type()).await, ["unknown"], "{denied}");
     }
 }
 
@@ -130,7 +136,7 @@ fn script_filter(topic: &Topic, denied: Option<&'static str>) {
     mock(topic).script(move |request| match request.operation.as_str() {
         operation if Some(operation) == denied => Some(Fault::Refused(403, "AuthorizationError")),
         "ListSubscriptionsByTopic" => Some(Fault::says(&listed)),
-        "GetSubscriptionAttributes" => Some(Fault::says(&json!({"Attributes": {"FilterPolicy": BY_EVENT.1}}))),
+        "GetSubscriptionAttributes" => Some(Fault::says(&json!({"Attributes": {"FilterPolicy": BY_NOTE.1}}))),
         _ => None,
     });
 }
@@ -165,7 +171,7 @@ async fn only_the_first_unsafe_value_costs_a_lookup() {
 async fn a_lookup_that_hangs_ends_within_the_publish_timeout() {
     let topic = failing("ListSubscriptionsByTopic", Fault::Hang).await;
     let publisher = connect(&topic, Duration::from_secs(8)).await;
-    let counting = tokio::time::timeout(Duration::from_secs(6), counted(&publisher, with_note("\t")));
+    let counting = tokio::time::timeout(Duration::from_secs(6), counted(&publisher, with_unsafe_type()));
     assert_eq!(counting.await.unwrap(), ["unknown"]);
 }
 
@@ -176,14 +182,15 @@ async fn a_rejected_value_is_dead_and_not_counted() {
 }
 
 #[tokio::test]
-async fn by_default_values_are_sent_unchanged() {
+async fn only_an_unsafe_value_is_sent_as_binary() {
     let (topic, publisher) = subscribed(&[BY_EVENT]).await;
-    counted(&publisher, with_note("a\t\"b\"")).await;
-    assert_eq!(received(&topic, ["note", "outbox-id"]).await, ["String a\t\"b\"", "Number 1798163348000001"]);
+    assert_eq!(counted(&publisher, with_note("a\t\"🙂\"")).await, NOTHING);
+    let expected = ["Binary a\t\"🙂\"", "Number 1798163348000001", "String OrderPlaced"];
+    assert_eq!(received(&topic, ["note", "outbox-id", "event-type"]).await, expected);
 }
 
 #[tokio::test]
-async fn safe_attributes_pass_a_filter_intact() {
+async fn safe_attributes_send_the_id_as_a_string() {
     let (topic, publisher) = subscribed(&[BY_EVENT]).await;
     assert_eq!(counted(&publisher.with_safe_attributes(), with_note("a\t\"🙂\"")).await, NOTHING);
     let expected = ["Binary a\t\"🙂\"", "String 1798163348000001", "String OrderPlaced"];
@@ -194,21 +201,21 @@ async fn safe_attributes_pass_a_filter_intact() {
 async fn a_filter_on_a_binary_attribute_is_still_counted() {
     let policy = r#"{"$or": [{"note": [{"prefix": "a"}]}, {"event-type": ["OrderPaid"]}]}"#;
     let (_topic, publisher) = subscribed(&[("FilterPolicy", policy)]).await;
-    assert_eq!(counted(&publisher.with_safe_attributes(), with_note("a\tb")).await, ["attributes"]);
+    assert_eq!(counted(&publisher, with_note("a\tb")).await, ["attributes"]);
 }
 
 #[tokio::test]
 async fn an_unknown_filter_is_assumed_to_use_no_binary_header() {
     let topic = failing("ListSubscriptionsByTopic", Fault::Refused(403, "AuthorizationError")).await;
-    let publisher = connect(&topic, PUBLISH_TIMEOUT).await.with_safe_attributes();
+    let publisher = connect(&topic, PUBLISH_TIMEOUT).await;
     assert_eq!(counted(&publisher, with_note("\t")).await, NOTHING);
-    assert_eq!(counted(&publisher, Message { event_type: "App\\Paid".into(), ..with_note("a") }).await, ["unknown"]);
+    assert_eq!(counted(&publisher, with_unsafe_type()).await, ["unknown"]);
 }
 
 #[tokio::test]
 async fn an_envelope_yields_the_text_of_a_binary_attribute() {
     let (topic, publisher) = subscribed(&[BY_EVENT, ("RawMessageDelivery", "false")]).await;
-    counted(&publisher.with_safe_attributes(), with_note("a\tb")).await;
+    counted(&publisher, with_note("a\tb")).await;
     let envelope = ordered_outbox::without_inbox::Envelope::open(&topic.receive(1).await[0].body).unwrap();
     assert_eq!(envelope.attributes["note"], "a\tb");
 }

@@ -278,7 +278,7 @@ async fn what_would_go_wrong_behind_a_topic_is_a_warning_with_its_remedy() {
         warning: order behind the topic: QUEUE is a standard queue, which does not preserve order: subscribe a FIFO queue
         warning: undeliverable messages: any message that SNS cannot deliver to QUEUE is lost, for example if the queue is deleted or denies SNS access: set a RedrivePolicy that names another FIFO queue
         warning: filter: QUEUE may receive nothing, because its FilterPolicy requires values of aggregate-type that no message has; this topic receives order: correct the policy
-        warning: unsafe attributes: QUEUE has a FilterPolicy, which may drop a message with a quote, backslash or control character in any attribute, or with an outbox-id above 10^9: use --sns-safe-attributes
+        warning: large ids: QUEUE has a FilterPolicy, and SNS does not document what that does with a number above 10^9, such as outbox-id: --sns-safe-attributes sends it as a String
         ");
 }
 

@@ -28,7 +28,6 @@ const TTL_AFTER_FAILURE: Duration = Duration::from_mins(1);
 pub(super) struct Filters {
     /// The attributes that any policy refers to.
     attributes: Vec<String>,
-    has_body_filter: bool,
     /// Whether every subscription could be read.
     is_complete: bool,
 }
@@ -44,21 +43,7 @@ impl Filters {
                 .filter_map(Subscription::attribute_filter)
                 .flat_map(attribute_names)
                 .collect(),
-            has_body_filter: subscriptions.iter().any(Subscription::has_body_filter),
             is_complete: subscriptions.iter().all(|subscription| subscription.failure().is_none()),
-        }
-    }
-
-    /// The `filter` label of a message whose unsafe values were sent as `String`.
-    pub(super) const fn risk_as_string(&self) -> &'static str {
-        if !self.attributes.is_empty() {
-            "attributes"
-        } else if !self.is_complete {
-            "unknown"
-        } else if self.has_body_filter {
-            "body"
-        } else {
-            "none"
         }
     }
 
@@ -66,7 +51,7 @@ impl Filters {
     ///
     /// Policies ignore `Binary` attributes, so only one that refers to them can drop it. A policy
     /// that cannot be read is assumed to refer to no header with unsafe values.
-    pub(super) fn risk_as_binary(&self, names: &[String]) -> Option<&'static str> {
+    pub(super) fn risk(&self, names: &[String]) -> Option<&'static str> {
         if names.iter().any(|name| self.attributes.contains(name)) {
             return Some("attributes");
         }
@@ -125,8 +110,8 @@ impl Exposure {
             message.id = id,
             attributes = names.join(","),
             filter,
-            "unsafe attribute value: SNS accepted the message, but a filter policy may drop it; correct the \
-             producer, or use --sns-safe-attributes and do not filter on these attributes"
+            "unsafe attribute value: SNS accepted the message, but a filter policy cannot match these attributes; correct \
+             the producer, or filter on others"
         );
     }
 }

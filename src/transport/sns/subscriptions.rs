@@ -18,7 +18,7 @@ const ORDER: &str = "order behind the topic";
 const DEAD_LETTERS: &str = "undeliverable messages";
 const FILTER: &str = "filter";
 const PREDECESSORS: &str = "predecessors";
-const UNSAFE: &str = "unsafe attributes";
+pub(super) const LARGE_IDS: &str = "large ids";
 
 /// What was found of each subscription; one line if all is well.
 pub(super) async fn checks(
@@ -136,10 +136,10 @@ fn judge(subscription: &Subscription, aggregate_types: Option<&[String]>) -> Vec
     }
 
     warn(
-        UNSAFE,
+        LARGE_IDS,
         format!(
-            "{queue} has a FilterPolicy, which may drop a message with a quote, backslash or control character in any \
-             attribute, or with an {OUTBOX_ID} above 10^9: use --sns-safe-attributes"
+            "{queue} has a FilterPolicy, and SNS does not document what that does with a number above 10^9, such as \
+             {OUTBOX_ID}: --sns-safe-attributes sends it as a String"
         ),
     );
     found
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(found("q.fifo", &[redrive, ("RawMessageDelivery", "false")]), [RAW]);
         assert_eq!(found("q", &[raw, redrive]), [ORDER]);
         assert_eq!(found("q.fifo", &[raw]), [DEAD_LETTERS]);
-        assert_eq!(found("q.fifo", &[raw, redrive, filter]), [FILTER, UNSAFE]);
+        assert_eq!(found("q.fifo", &[raw, redrive, filter]), [FILTER, LARGE_IDS]);
         assert_eq!(found("q.fifo", &[raw, redrive, filter, of_body]), [""; 0]);
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Topics {
     pub(super) client: Arc<Renewing<Client>>,
     pub(super) limits: Arc<BTreeMap<Destination, SizeLimit<SnsError>>>,
     /// See [`SnsPublisher::with_safe_attributes`](super::SnsPublisher::with_safe_attributes).
-    pub(super) safe_attributes: bool,
+    pub(super) sends_id_as_string: bool,
 }
 
 impl Topics {
@@ -43,7 +43,7 @@ impl Topics {
             (Destination::new(arn), SizeLimit::new(move || fetch_size_limit(Arc::clone(&client), of.clone())))
         });
         let limits = Arc::new(topics.collect());
-        Self { client, limits, safe_attributes: false }
+        Self { client, limits, sends_id_as_string: false }
     }
 }
 
@@ -83,7 +83,7 @@ impl Service for Topics {
 
     async fn send(&self, destination: &Destination, entries: Vec<Entry>) -> Result<Vec<(String, EntryResult)>, Failed> {
         const STEP: &str = "PublishBatch";
-        let entries = entries.into_iter().map(|entry| of_sns(entry, self.safe_attributes)).collect::<Result<_, _>>();
+        let entries = entries.into_iter().map(|entry| of_sns(entry, self.sends_id_as_string)).collect::<Result<_, _>>();
         let entries = entries.map_err(|error| Failed::not_built(STEP, &error))?;
         let client = self.client.get().await;
         let request = client.publish_batch().topic_arn(destination.as_str());
@@ -116,16 +116,14 @@ pub(super) fn reclassify_invalid_arn(failed: Failed) -> Failed {
     }
 }
 
-fn of_sns(entry: Entry, safe_attributes: bool) -> Result<PublishBatchRequestEntry, BuildError> {
+fn of_sns(entry: Entry, sends_id_as_string: bool) -> Result<PublishBatchRequestEntry, BuildError> {
     let attributes = entry.attributes.into_iter().map(|attribute| {
         let value = MessageAttributeValue::builder();
         // The three type names are equally long, so the size that was checked still holds.
-        let value = if !safe_attributes {
-            value.data_type(attribute.kind).string_value(attribute.value)
-        } else if is_unsafe(&attribute.value) {
+        let value = if is_unsafe(&attribute.value) {
             value.data_type("Binary").binary_value(Blob::new(attribute.value))
         } else {
-            value.data_type("String").string_value(attribute.value)
+            value.data_type(if sends_id_as_string { "String" } else { attribute.kind }).string_value(attribute.value)
         };
         Ok((attribute.name, value.build()?))
     });
