@@ -14,7 +14,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_ses
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
 from support import BOOK, PAID, SECRET, Paid, count, is_untouched, signed_batch, signed_request, statuses
 
-from ordered_outbox import AsyncInbox, Inbox, NoTransactionError, Outbox
+from ordered_outbox import AsyncInbox, Inbox, NoTransactionError, Outbox, TransactionError
 from ordered_outbox.testing import adeliver, assert_enqueued, deliver
 
 MESSAGE = PAID("order-1", Paid(1))
@@ -179,9 +179,68 @@ def session(request, engine, database):
             yield session
 
 
-def test_a_message_that_is_closed_away_is_logged(engine, database, caplog):
-    with Session(engine) as session:
+def test_closing_with_a_message_after_the_commit_raises(engine, database):
+    with pytest.raises(TransactionError, match="Paid is lost"), Session(engine) as session:
         enqueue_after_the_commit(session)
+    assert (count(database, "ledger"), count(database, "outbox")) == (1, 0)
+    session.close()
+
+
+def test_a_write_before_that_message_does_not_hide_it(engine, database):
+    session = Session(engine)
+    session.commit()
+    session.add(Entry(cents=2))
+    Outbox().enqueue(session, MESSAGE)
+    with pytest.raises(TransactionError, match="Paid is lost"):
+        session.close()
+
+
+def test_a_failing_session_keeps_its_own_error(engine, database):
+    def pay():
+        with Session(engine) as session:
+            enqueue_after_the_commit(session)
+            raise KeyError
+
+    with pytest.raises(KeyError):
+        pay()
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("expected", [TransactionError, KeyError])
+async def test_an_async_session_raises_unless_it_is_failing(task_session, database, expected):
+    async def pay():
+        async with task_session() as session:
+            await session.commit()
+            await session.connection()
+            await Outbox().aenqueue(session, MESSAGE)
+            if expected is KeyError:
+                raise KeyError
+
+    with pytest.raises(expected):
+        await pay()
+
+
+def test_a_message_that_a_savepoint_took_back_is_not_missed(engine, database, caplog):
+    with Session(engine) as session:
+        session.commit()
+        savepoint = session.begin_nested()
+        Outbox().enqueue(session, MESSAGE)
+        savepoint.rollback()
+    assert caplog.messages == []
+
+
+def test_a_later_savepoint_does_not_take_the_message_back(engine, database):
+    session = Session(engine)
+    enqueue_after_the_commit(session)
+    session.begin_nested().rollback()
+    with pytest.raises(TransactionError):
+        session.close()
+
+
+def test_a_lone_message_of_a_session_that_never_committed_is_logged(engine, database, caplog):
+    with Session(engine) as session:
+        session.connection()
+        Outbox().enqueue(session, MESSAGE)
     assert ["Paid is lost" in message for message in caplog.messages] == [True]
 
 
@@ -209,6 +268,7 @@ def test_a_message_lost_with_its_change_is_not_logged(engine, database, caplog):
 def test_a_message_after_the_commit_fails_the_test(session):
     with pytest.raises(AssertionError, match="did not commit"), assert_enqueued(Outbox(), session, MESSAGE):
         enqueue_after_the_commit(session)
+    session.rollback()
 
 
 def test_a_second_commit_fails_the_test(session):

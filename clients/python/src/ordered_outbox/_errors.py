@@ -26,8 +26,8 @@ class OutdatedSchemaError(OutboxError):
 class TransactionError(OutboxError):
     """A transaction was misused.
 
-    The inbox could not begin one of its own, the handler function ended or broke it, or a commit
-    came before `aenqueue` was awaited.
+    The inbox could not begin one of its own, the handler function ended or broke it, a commit came
+    before `aenqueue` was awaited, or a session was closed with a message that came after its commit.
     """
 
 

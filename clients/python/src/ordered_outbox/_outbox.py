@@ -3,8 +3,9 @@
 import json
 import logging
 from collections.abc import Callable, Coroutine, Iterable
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from datetime import timedelta
+from importlib import import_module
 from typing import Any
 
 from . import _sync
@@ -33,10 +34,9 @@ FROM ROWS FROM (json_to_recordset(CAST(CAST($1 AS text) AS json)) AS (
 ORDER BY m.aggregate_id COLLATE "C", m.place
 """
 
-_NOT_COMMITTED = (
-    "a message of the type {} is lost: it was the first write of a transaction that the session began by itself, "
-    "and nothing committed that. If its change was committed earlier, enqueue before that commit, after flush()"
-)
+# Its listeners must see a session's commit, which can come before the first call of this package.
+with suppress(ImportError):
+    import_module("._drivers.sqlalchemy_close", __package__)
 
 
 class Outbox:
@@ -122,8 +122,8 @@ class Outbox:
             with typed_errors():
                 rows = await driver.fetch(self._statement, records)
             ids = [int(message_id) for _, _, message_id in sorted(map(tuple, rows))]
-            if any(is_first_write for _, is_first_write, _ in rows):
-                driver.expect_commit(_NOT_COMMITTED.format(messages[0].type.name))
+            if messages:
+                driver.expect_commit(messages[0].type.name, is_first_write=any(is_first for _, is_first, _ in rows))
             for writes in list(recordings):
                 note = Enqueued(await driver.unit(), handled_event(tx) is not None, allow_no_transaction)
                 for message_id, message in zip(ids, messages, strict=True):

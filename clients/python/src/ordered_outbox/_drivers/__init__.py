@@ -82,8 +82,8 @@ class Driver(ABC):
         """Makes the open transaction's commit fail until the result is called, if the library has a commit hook."""
         return lambda: None
 
-    def expect_commit(self, problem: str) -> None:  # noqa: B027
-        """Logs the problem if an implicit transaction is dropped without a commit or rollback, where that shows."""
+    def expect_commit(self, event_type: str, *, is_first_write: bool) -> None:  # noqa: B027
+        """Reports the message if its transaction is dropped without a commit or rollback, where that shows."""
 
     def record(self, writes: Writes) -> AbstractContextManager[object]:
         """For tests: notes the statements on all of the library's connections, if it has a hook for them."""

@@ -1,4 +1,3 @@
-import logging
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
@@ -7,19 +6,16 @@ from typing import Any, TypeVar
 
 from sqlalchemy import Connection, Engine, MetaData, Table, event, text
 from sqlalchemy.exc import DBAPIError, UnboundExecutionError
-from sqlalchemy.orm import Session, SessionTransaction, SessionTransactionOrigin
+from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.util import ScopedRegistry
 
 from .._errors import NoTransactionError, TransactionError
 from .._writes import Unit, Writes
-from . import Driver, Rows, with_names
+from . import Driver, Rows, sqlalchemy_close, with_names
 
 T = TypeVar("T")
 
-log = logging.getLogger("ordered_outbox")
-
 _A_WRITE = Table("outbox", MetaData()).update()
-_PENDING = "ordered_outbox.pending"
 
 # While a test records writes: the sessions' transactions on each connection. With a test's outer
 # transaction they are only savepoints, but in production each commits by itself.
@@ -92,18 +88,10 @@ class SqlAlchemy(Driver):
         event.listen(self.tx, name, refuse)
         return lambda: event.remove(self.tx, name, refuse)
 
-    def expect_commit(self, problem: str) -> None:
+    def expect_commit(self, event_type: str, *, is_first_write: bool) -> None:
         # A session on a connection may leave the commit to the connection's owner.
-        if not isinstance(self.tx, Session) or isinstance(_writer(self.tx), Connection):
-            return
-        transaction = self.tx.get_transaction()
-        if transaction and transaction.origin is SessionTransactionOrigin.AUTOBEGIN:
-            if _PENDING not in self.tx.info:
-                event.listen(self.tx, "after_commit", _settle)
-                event.listen(self.tx, "after_rollback", _settle)
-                event.listen(self.tx, "after_transaction_end", _report_pending)
-            # This also runs if the session is never closed: when it is collected, or the process ends.
-            self.tx.info[_PENDING] = weakref.finalize(self.tx, log.error, "%s", problem)
+        if isinstance(self.tx, Session) and not isinstance(_writer(self.tx), Connection):
+            sqlalchemy_close.expect_commit(self.tx, self._facade, event_type, is_first_write=is_first_write)
 
     @contextmanager
     def record(self, writes: Writes) -> Iterator[None]:
@@ -195,6 +183,8 @@ class SqlAlchemy(Driver):
             self._has_sent_commit = True
 
         with ExitStack() as through_commit, ExitStack() as stack:
+            if isinstance(self.tx, Session):
+                through_commit.enter_context(sqlalchemy_close.own_transaction(self.tx))
             if not self.tx.in_transaction():
                 stack.enter_context(self.tx.begin())
             elif not self._is_autocommit():
@@ -232,16 +222,6 @@ def _unit(connection: Connection) -> Unit:
     transactions = _session_transactions.get(connection)
     transaction = transactions[-1] if transactions else connection.get_transaction()
     return Unit(f"the database {connection.engine.url.database!r}", connection, transaction)
-
-
-def _settle(session: Session) -> None:
-    if not session.in_nested_transaction():
-        session.info[_PENDING].detach()
-
-
-def _report_pending(session: Session, transaction: SessionTransaction) -> None:
-    if transaction.parent is None:
-        session.info[_PENDING]()
 
 
 @contextmanager
