@@ -332,10 +332,27 @@ abstract class SpringContract extends Fixture {
     }
 
     @Test
-    void aSecondOpenTransactionIsReported() throws Exception {
+    void aSecondOpenTransactionIsRefused() throws Exception {
         var other = new TransactionTemplate(new JdbcTransactionManager(Database.POOL));
-        var lines = Logs.of(() -> service.run(() -> other.execute(status -> outbox.enqueue(paid))));
-        assertThat(lines).singleElement().asString().contains("transaction of another DataSource");
+        assertThatThrownBy(() -> service.run(() -> other.execute(status -> outbox.enqueue(paid))))
+                .isInstanceOf(NoTransactionException.class)
+                .hasMessageContaining("transaction of another DataSource");
+        assertThat(Database.written("id", account)).isEmpty();
+    }
+
+    @Test
+    void aSecondOpenTransactionCanBeReadOnlyOrAccepted() throws Exception {
+        var other = new TransactionTemplate(new JdbcTransactionManager(Database.POOL));
+        var accepting = outbox.withoutTransaction();
+        service.run(() -> other.execute(status -> accepting.enqueue(paid)));
+        other.setReadOnly(true);
+        var reading = other.getTransactionManager().getTransaction(other);
+        try {
+            service.run(() -> outbox.enqueue(paid));
+        } finally {
+            other.getTransactionManager().rollback(reading);
+        }
+        assertThat(Database.written("id", account)).hasSize(2);
     }
 
     @Test

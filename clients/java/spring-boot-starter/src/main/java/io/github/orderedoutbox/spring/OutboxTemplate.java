@@ -3,7 +3,6 @@ package io.github.orderedoutbox.spring;
 import io.github.orderedoutbox.Message;
 import io.github.orderedoutbox.NoTransactionException;
 import io.github.orderedoutbox.Outbox;
-import java.lang.System.Logger.Level;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Objects;
@@ -15,12 +14,9 @@ import org.springframework.transaction.support.TransactionTemplate;
 
 /** Writes messages in the current Spring transaction, whether of JPA or of JDBC. */
 public final class OutboxTemplate {
-    private static final System.Logger LOG = System.getLogger(OutboxTemplate.class.getName());
-
     private final Outbox outbox;
     private final SpringTransactions transactions;
     private final boolean needsTransaction;
-    private volatile boolean hasWarned;
 
     OutboxTemplate(Outbox outbox, SpringTransactions transactions, boolean needsTransaction) {
         this.outbox = outbox;
@@ -28,7 +24,10 @@ public final class OutboxTemplate {
         this.needsTransaction = needsTransaction;
     }
 
-    /** Returns a template that commits by itself if no transaction is open, for a message without another change. */
+    /**
+     * Returns a template that commits by itself if no transaction is open, for a message without another change. It
+     * also accepts that a transaction of another {@code DataSource} is open.
+     */
     public OutboxTemplate withoutTransaction() {
         return new OutboxTemplate(outbox, transactions, false);
     }
@@ -63,18 +62,14 @@ public final class OutboxTemplate {
         if (TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
             throw new NoTransactionException("the transaction is read-only: remove readOnly from @Transactional");
         }
+        if (needsTransaction && transactions.hasSecondTransaction()) {
+            throw new NoTransactionException("a transaction of another DataSource is open, whose changes would not"
+                    + " commit with the message: write them through the outbox's DataSource. If it only reads, begin it"
+                    + " first and read-only. If the message does not depend on it, use withoutTransaction()");
+        }
         // Otherwise JPA locks the changed rows after the aggregate, and deadlocks with SQL that does the reverse.
         if (Jpa.canFlushEarly(transactions.manager())) {
             transactions.flush();
-        }
-        if (needsTransaction && !hasWarned && transactions.hasSecondTransaction()) {
-            hasWarned = true;
-            LOG.log(
-                    Level.WARNING,
-                    "enqueue was called while a transaction of another DataSource is open. Its changes do not"
-                            + " commit with the message: write them through the outbox's DataSource,"
-                            + " or make that transaction read-only",
-                    new Throwable("the first such call"));
         }
         try {
             return transactions.enqueue(outbox, messages);
