@@ -22,6 +22,7 @@ mod options;
 mod output;
 mod progress;
 mod resolve;
+mod roles;
 mod signals;
 mod system;
 #[cfg(feature = "opentelemetry")]
@@ -36,6 +37,7 @@ pub fn main() -> ExitCode {
         Err(error) => return failure::usage(&error, &args::command_path()),
     };
     failure::use_format(cli.global.log_format());
+    failure::explain_denials(roles::requirement(&cli.command));
     let output = Output::new(cli.global.json);
     match start(cli, &matches, output) {
         Ok(()) => ExitCode::SUCCESS,

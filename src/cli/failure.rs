@@ -15,6 +15,7 @@ use crate::options::usage::{BadUsage, describe};
 use crate::runtime::checks::Cause;
 use crate::runtime::start::StartupFailed;
 use crate::store::StoreError;
+use crate::store::error::is_denial;
 use crate::telemetry::scope;
 
 /// The command failed or was rejected.
@@ -41,6 +42,13 @@ pub(crate) fn use_format(format: LogFormat) {
     FORMAT.get_or_init(|| format);
 }
 
+static REQUIREMENT: OnceLock<Option<&str>> = OnceLock::new();
+
+/// From now on, the error of a privilege that PostgreSQL has denied starts with this.
+pub(crate) fn explain_denials(requirement: Option<&'static str>) {
+    REQUIREMENT.get_or_init(|| requirement);
+}
+
 /// Reports an error and gives its exit code.
 pub(crate) fn report(error: &anyhow::Error) -> u8 {
     let format = FORMAT.get().copied().unwrap_or(LogFormat::Human);
@@ -53,7 +61,10 @@ pub(crate) fn report(error: &anyhow::Error) -> u8 {
         }
         return if *cause == Cause::Usage { BAD_USAGE } else { FAILED };
     }
-    print(&sentence(error), format);
+    match REQUIREMENT.get().copied().flatten().filter(|_| is_denial(error.as_ref())) {
+        Some(requirement) => print(&format!("{requirement}: {}", sentence(error)), format),
+        None => print(&sentence(error), format),
+    }
     let bad_usage = error.is::<BadUsage>()
         || error.is::<ConfigError>()
         || matches!(error.downcast_ref(), Some(StoreError::Url | StoreError::UrlProtection(_)));

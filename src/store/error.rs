@@ -116,6 +116,13 @@ pub(crate) fn has_sqlstate(error: &sqlx::Error, prefixes: &[&str]) -> bool {
     code.is_some_and(|code| prefixes.iter().any(|prefix| code.starts_with(prefix)))
 }
 
+/// Whether PostgreSQL has denied a privilege, in this error or one of its sources.
+#[cfg(feature = "cli")]
+pub(crate) fn is_denial(error: &(dyn std::error::Error + 'static)) -> bool {
+    let mut chain = std::iter::successors(Some(error), |error| (*error).source());
+    chain.any(|error| error.downcast_ref().is_some_and(|error| has_sqlstate(error, &[INSUFFICIENT_PRIVILEGE])))
+}
+
 /// PostgreSQL's DETAIL and HINT, for errors about the schema. Those of other errors can quote a payload.
 fn detail(error: &sqlx::Error) -> String {
     let server = error.as_database_error().and_then(|error| error.try_downcast_ref::<PgDatabaseError>());

@@ -31,16 +31,18 @@ async fn a_responder_retries_and_holds() {
 }
 
 #[tokio::test]
-async fn a_responder_is_denied_other_commands() {
+async fn a_responder_is_told_which_role_another_command_needs() {
     let (logins, payload) = (gated(Postgres::Latest).await, TempFile::new("{}"));
     for args in [
         &["skip", "1", "--reason=x"][..],
         &["replace", "1", "--payload-file", payload.path(), "--reason=x"],
         &["erase", "1", "--skip-unsent", "--reason=x"],
         &["show", "1", "--payload"],
+        &["resend", "cancel", "1", "--reason=x"],
+        &["recover"],
     ] {
         let ran = logins.run("responder", args);
-        assert!(ran.code == 1 && ran.stderr.contains("permission denied"), "{args:?}: {ran}");
+        assert!(ran.code == 1 && ran.stderr.contains("the operator role"), "{args:?}: {ran}");
     }
     assert_eq!(execute(&logins.database().store().await, "SELECT FROM outbox WHERE status = 'dead'").await, 2);
 }

@@ -221,11 +221,11 @@ async fn a_reader_sees_everything_but_payloads_and_learns_why() {
         }
         insta::allow_duplicates! {
             insta::assert_snapshot!(logins.run("reader", &["show", "1", "--payload"]), @"
-            stderr: outbox: show the contents: permission denied for table outbox; connect as a role that has this privilege, see docs/operations/security.md
+            stderr: outbox: this command needs the reader role, and with --payload the operator role: show the contents: permission denied for table outbox; connect as a role that has this privilege, see docs/operations/security.md
             exit 1
             ");
             insta::assert_snapshot!(logins.run("reader", &["skip", "1", "--reason=x"]), @"
-            stderr: outbox: skip: permission denied for table outbox; connect as a role that has this privilege, see docs/operations/security.md
+            stderr: outbox: this command needs the operator role: skip: permission denied for table outbox; connect as a role that has this privilege, see docs/operations/security.md
             exit 1
             ");
         }

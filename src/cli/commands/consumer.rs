@@ -48,6 +48,12 @@ pub(crate) struct ConsumerArgs {
     command: Command,
 }
 
+impl ConsumerArgs {
+    pub(crate) const fn changes_a_route(&self) -> bool {
+        matches!(self.command, Command::Add(_) | Command::Remove(_) | Command::Rename(_))
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum Command {
     /// List the inboxes, the aggregate types that each takes, and what it is owed
