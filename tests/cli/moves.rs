@@ -253,6 +253,17 @@ async fn a_move_does_not_carry_an_aggregate_out_of_an_operators_hold() {
 }
 
 #[tokio::test]
+async fn the_start_names_an_unknown_aggregate_even_if_that_is_allowed() {
+    let shards = Shards::new().await;
+
+    for allow in [&[][..], &["--allow=unknown"]] {
+        let start = ["move", "start", "--aggregate=order-1", "--aggregate=ordr-2", "--reason=x"];
+        let ran = shards.program().run(&[&start, allow].concat());
+        assert!(ran.stdout.starts_with("ordr-2: "), "{ran}");
+    }
+}
+
+#[tokio::test]
 async fn one_unknown_aggregate_stops_the_start_for_all() {
     let shards = Shards::new().await;
     assert_eq!(shards.obstacle("start --aggregate ordr-2"), "unknown");

@@ -31,6 +31,17 @@ async fn comparing_nothing_is_no_success() {
 }
 
 #[tokio::test]
+async fn a_mistyped_aggregate_beside_a_right_one_is_named() {
+    let pair = Pair::inbox().await;
+    pair.send("order-1", [1]).await;
+    pair.receive("shop", "order-1", [1]).await;
+
+    let ran = pair.reconcile("--aggregate order-1 --aggregate ordr-2");
+
+    assert!(ran.stdout.contains("no message has the aggregate \"ordr-2\""), "{ran}");
+}
+
+#[tokio::test]
 async fn a_wrong_source_gives_no_report_to_resend() {
     let pair = Pair::inbox().await;
     pair.send("a", [1]).await;

@@ -40,6 +40,7 @@ async fn filters_combine() {
 async fn a_filter_without_a_match_is_rejected() {
     let shop = Shop::sent("a").await;
     assert_has(&shop.exits(1, &format!("{AGAIN} --event-type=Paid --event-type=Piad")), r#"event type "Piad""#);
+    assert_has(&shop.exits(1, &format!("{AGAIN} --aggregate=a --aggregate=typo")), r#"aggregate "typo""#);
     assert_has(&shop.exits(1, &format!("{AGAIN} --until=2d")), "no sent message matches");
     assert_eq!(shop.copied().await, "");
 }

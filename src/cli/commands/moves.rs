@@ -11,8 +11,10 @@ use crate::cli::unordered;
 use crate::display::text::{exact_name, one_line};
 use crate::input::name::Name;
 use crate::input::values::{Span, not_blank};
+use crate::operator;
 use crate::operator::moves::{Allowed, Move, Obstacle, Outcome, Phase};
 use crate::options::database::{DatabaseArgs, NewShardArgs};
+use crate::store::Store;
 
 /// Obstacles in the text; JSON has all.
 const LISTED: usize = 20;
@@ -127,9 +129,19 @@ pub(crate) async fn execute(args: MoveArgs, database: &DatabaseArgs, output: Out
     let (ok, dry_run) = (blocked.is_empty(), args.dry_run);
 
     let document = Document { ok, dry_run, from: &from, to: &to, aggregates: aggregates.len(), unknown, blocked };
-    output.write(&document, || if ok { success(phase, &document) } else { obstacles(&document.blocked) })?;
+    let not_found =
+        if phase == Phase::Start && unknown > 0 { not_found(&old, &aggregates).await? } else { String::new() };
+    output
+        .write(&document, || if ok { not_found + &success(phase, &document) } else { obstacles(&document.blocked) })?;
     ensure!(ok, failure(phase, &document));
     Ok(())
+}
+
+/// A line for each of the first aggregates of which the old shard has no message, since its id may be a typo.
+async fn not_found(old: &Store, aggregates: &[String]) -> anyhow::Result<String> {
+    let stored = operator::stored_aggregates(old, aggregates).await.context("old shard")?;
+    let unknown = aggregates.iter().filter(|id| !stored.contains(*id)).take(LISTED);
+    Ok(unknown.map(|id| exact_name(id) + ": not found on the old shard\n").collect())
 }
 
 fn success(phase: Phase, document: &Document<'_>) -> String {
