@@ -31,6 +31,7 @@ use super::records::Records;
 use super::shared::SharedState;
 use super::wakeup::{WakeReason, Wakeup};
 use crate::dispatcher::tasks::route_lease::RouteKeeper;
+use crate::inbox::handler::REQUEST_OVERTIME;
 use crate::inbox::handler::calls::WRITE_TIMEOUT;
 use crate::message::Message;
 use crate::model::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
@@ -270,6 +271,7 @@ impl<P: Publisher> PublishStage<P> {
         let publisher = Arc::clone(&self.publisher);
         let isolation = Arc::clone(&self.isolation);
         let timeout = self.config.publish_timeout;
+        let overtime = if target.policy.is_in_process() { REQUEST_OVERTIME } else { Duration::ZERO };
         let remote_steps = target.destination.event_type().map(|it| (it.max_duration, self.store.clone()));
         self.requests.spawn(scope::inherited(async move {
             let publishing = async {
@@ -280,7 +282,7 @@ impl<P: Publisher> PublishStage<P> {
             };
             let sending = async {
                 let (Some((duration, store)), [message]) = (&remote_steps, sent.as_slice()) else {
-                    return request::send(publishing, &sent, timeout).await;
+                    return request::send(publishing, &sent, timeout + overtime).await;
                 };
                 if !Box::pin(prolong::lease_lasts(store, message, *duration, start_by, timeout)).await {
                     return vec![(Outcome::Untried, Reply::Withheld)];

@@ -41,7 +41,7 @@ use self::calls::CallRecords;
 use self::pool_share::PoolPlace;
 use self::remote::RemoteType;
 use self::report::ErrorHook;
-use self::transaction::{APPLY_FAILED, Applier, ensure_ended};
+use self::transaction::{APPLY_FAILED, Applier, Deadline, OVERTIME, ensure_ended};
 use crate::binary::{self, BINARY_HEADER};
 use crate::database_error::describe;
 use crate::message::{FAILED_TRIES_HEADER, Message};
@@ -73,8 +73,17 @@ const MAX_BATCH_TIME: Duration = Duration::from_millis(250);
 
 const MAX_BATCH_MESSAGES: usize = 100;
 
-/// The part of the publish timeout after which a request gives up by itself, so that it can still say why.
-const OWN_TIMEOUT_SHARE: f64 = 0.98;
+/// How much longer than its timeout the dispatcher waits for a request, which ends by itself and can then say why.
+pub(crate) const REQUEST_OVERTIME: Duration = OVERTIME.saturating_add(Duration::from_millis(50));
+
+/// The time that a request has.
+#[derive(Clone, Copy)]
+struct TimeLimits {
+    /// No further message starts after this.
+    start_by: Instant,
+    /// A function that is still running is cancelled then.
+    end_by: Instant,
+}
 
 /// The result of a message that was not applied.
 type Failure = (Outcome, Reply);
@@ -118,6 +127,7 @@ impl Sharing {
 /// named `handler`.
 pub struct Handler<F> {
     pool: PgPool,
+    store: Store,
     function: TransactionFn,
     /// The public type names the function that `new` was given.
     function_type: PhantomData<fn() -> F>,
@@ -180,8 +190,8 @@ impl Drop for CallConnection {
 }
 
 impl<F: for<'t> HandlerFn<'t>> Handler<F> {
-    /// `pool` is the application's, and must connect to the database of `inbox`. A call waits for a
-    /// connection for a quarter of the dispatcher's `publish_timeout`.
+    /// `pool` is the application's, and must connect to the database of `inbox`. `publish_timeout` is the
+    /// dispatcher's. A call is cancelled after it, and waits for a connection for a quarter of it.
     ///
     /// # Errors
     /// The database is unavailable, or the inbox is not migrated.
@@ -211,6 +221,7 @@ impl<F> Handler<F> {
 
         Ok(Self {
             pool,
+            store: inbox.clone(),
             function,
             function_type: PhantomData,
             error_hook: None,
@@ -260,6 +271,7 @@ impl<F> Handler<F> {
         }
 
         let start_by = Instant::now() + MAX_BATCH_TIME.min(self.publish_timeout / 2);
+        let limits = TimeLimits { start_by, end_by: Instant::now() + self.publish_timeout };
         let per_connection = if self.sharing == Sharing::Connection { usize::MAX } else { 1 };
         let mut results = Vec::with_capacity(messages.len());
 
@@ -267,7 +279,7 @@ impl<F> Handler<F> {
             for messages in messages.chunks(per_connection) {
                 let connect_by = Instant::now() + self.connection_wait();
                 let connect = || self.check_out(connect_by);
-                self.apply_on_one_connection(messages, &self.function, start_by, connect, &mut results).await?;
+                self.apply_on_one_connection(messages, &self.function, limits, connect, &mut results).await?;
                 if Instant::now() >= start_by {
                     break;
                 }
@@ -275,14 +287,15 @@ impl<F> Handler<F> {
             Ok(())
         };
 
-        // The dispatcher's timeout would fail every message of a batch, so a batch ends shortly before it.
-        let timeout = if messages.len() > 1 { self.publish_timeout.mul_f64(OWN_TIMEOUT_SHARE) } else { Duration::MAX };
-        let ended = tokio::time::timeout(timeout, applying).await.unwrap_or_else(|_elapsed| {
-            let error = format!("no response within the publish timeout of {}", format_duration(self.publish_timeout));
-            Err((Outcome::TimedOut { error }, Reply::None))
-        });
-        results.extend(ended.err());
+        // The dispatcher's timeout would fail every message of a batch.
+        let ended = tokio::time::timeout_at(limits.end_by + OVERTIME, applying).await;
+        results.extend(ended.unwrap_or_else(|_elapsed| Err(self.timed_out())).err());
         results
+    }
+
+    fn timed_out(&self) -> Failure {
+        let error = format!("no response within the publish timeout of {}", format_duration(self.publish_timeout));
+        (Outcome::TimedOut { error }, Reply::None)
     }
 
     /// Adds a result for each message that it applies, and returns the first failure.
@@ -294,7 +307,7 @@ impl<F> Handler<F> {
         &self,
         messages: &[Message],
         function: &TransactionFn,
-        start_by: Instant,
+        limits: TimeLimits,
         mut connect: impl FnMut() -> C,
         applied: &mut Vec<(Outcome, Reply)>,
     ) -> Result<(), Failure> {
@@ -303,11 +316,15 @@ impl<F> Handler<F> {
 
         loop {
             let mut checkout = connect().await?;
-            let result = self.apply_each(messages, function, start_by, &mut checkout.connection, applied).await;
+            let result = self.apply_each(messages, function, limits, &mut checkout.connection, applied).await;
             let Err(error) = result else {
                 checkout.is_reusable = true;
                 return Ok(());
             };
+
+            if error.is_timed_out() {
+                return Err(self.timed_out());
+            }
 
             let may_try_another = untested_connections > 0 && applied.len() == applied_before;
             if !(error.is_read_only_in(APPLY_FAILED) && may_try_another) {
@@ -334,17 +351,18 @@ impl<F> Handler<F> {
         Ok(CallConnection::new(connection, &self.calls, None))
     }
 
-    /// Applies these messages, each in its own transaction, until one fails or ends after `start_by`.
+    /// Applies these messages, each in its own transaction, until one fails or ends after `limits.start_by`.
     async fn apply_each(
         &self,
         messages: &[Message],
         function: &TransactionFn,
-        start_by: Instant,
+        limits: TimeLimits,
         connection: &mut PgConnection,
         applied: &mut Vec<(Outcome, Reply)>,
     ) -> Result<(), HandlerError> {
         let mut tx = connection.begin().await.map_err(HandlerError::of("BEGIN failed"))?;
         let mut rest = messages;
+        let deadline = Some(Deadline { at: limits.end_by, store: &self.store });
 
         let last_reply = loop {
             let [message, later @ ..] = rest else { return Ok(()) };
@@ -356,8 +374,8 @@ impl<F> Handler<F> {
 
             // Returns the transaction for the next message, if one follows.
             let call = async {
-                let uncommitted = self.applier.apply(&mut tx, &key, event, function).await?;
-                if later.is_empty() || Instant::now() >= start_by {
+                let uncommitted = self.applier.apply(&mut tx, &key, event, function, deadline).await?;
+                if later.is_empty() || Instant::now() >= limits.start_by {
                     return Ok((self.applier.commit(tx, uncommitted).await?, None));
                 }
                 Ok((self.applier.commit_and_begin(&mut tx, uncommitted).await?, Some(tx)))

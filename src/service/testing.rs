@@ -188,7 +188,7 @@ impl Test {
         let applier = Applier::new(&quoted(schema));
         let mut connection = pool.acquire().await?;
         let mut tx = connection.begin().await?;
-        let uncommitted = applier.apply(&mut tx, &key, event, &function).await?;
+        let uncommitted = applier.apply(&mut tx, &key, event, &function, None).await?;
         applier.commit(tx, uncommitted).await?;
         ensure_ended(&connection).inspect_err(|_| connection.close_on_drop())
     }

@@ -26,6 +26,8 @@ type Cause = Box<dyn Error + Send + Sync>;
 
 const THROTTLED: &str = "the provider asks for fewer calls";
 
+const TIMED_OUT: &str = "the function timed out";
+
 const KEY_EXPIRED: &str =
     "KeyExpired: the provider may have executed an earlier call, and forgotten its idempotency key";
 
@@ -192,6 +194,14 @@ impl HandlerError {
     /// and a retry would repeat that (P10). So this replaces whatever the function has returned.
     pub(super) fn transaction_ended(returned: Option<Self>) -> Self {
         Self::new(TRANSACTION_ENDED, TransactionEnded(returned.map(|error| error.cause)), Retry::Never)
+    }
+
+    pub(super) fn timed_out() -> Self {
+        Self::of(TIMED_OUT)("the call was cancelled, because it exceeded its timeout")
+    }
+
+    pub(super) fn is_timed_out(&self) -> bool {
+        self.summary == TIMED_OUT
     }
 
     pub(super) fn is_transaction_ended(&self) -> bool {

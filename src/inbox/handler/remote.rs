@@ -26,7 +26,8 @@ use tracing::Instrument as _;
 use super::calls::{EarlierTries, TryEnding};
 use super::error::{FailureKind, HandlerError};
 use super::pool_share::PoolShare;
-use super::{CallConnection, Event, Failure, Handler, TransactionFn, report};
+use super::transaction::OVERTIME;
+use super::{CallConnection, Event, Failure, Handler, TimeLimits, TransactionFn, report};
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::reply::Reply;
@@ -313,17 +314,18 @@ impl<F> Handler<F> {
 
         let (function, mut applied) = (with_result(&self.function, result), Vec::new());
         let messages = std::slice::from_ref(message);
-        let applying = self.apply_on_one_connection(messages, &function, deadline, connect, &mut applied);
+        let limits = TimeLimits { start_by: deadline, end_by: deadline };
+        let applying = self.apply_on_one_connection(messages, &function, limits, connect, &mut applied);
 
-        match timeout_at(deadline, applying).await {
+        match timeout_at(deadline + OVERTIME, applying).await {
             Ok(Ok(())) => Ok(applied.pop().map_or(Reply::None, |(_, reply)| reply)),
-            Ok(Err((outcome, Reply::FromHandler))) => Err((outcome, Reply::FromSecondStep)),
-            Ok(Err(failure)) => Err(failure),
-            Err(_elapsed) => {
+            Ok(Err((Outcome::TimedOut { .. }, _))) | Err(_) => {
                 let error =
                     format!("the second step exceeded its timeout of {}", format_duration(self.publish_timeout));
                 Err((Outcome::TimedOut { error }, Reply::FromSecondStep))
             }
+            Ok(Err((outcome, Reply::FromHandler))) => Err((outcome, Reply::FromSecondStep)),
+            Ok(Err(failure)) => Err(failure),
         }
     }
 

@@ -1,20 +1,23 @@
 //! The transaction of one message: its record, the function, a check, and the commit.
 //!
-//! The check also follows a function that has failed. If its transaction has ended, its later statements
-//! have committed by themselves, so the failure must not be retried.
+//! The check also follows a function that has failed or timed out. If its transaction has ended, its later
+//! statements have committed by themselves, so the failure must not be retried.
 //!
 //! The dispatcher does not read the record of a transaction that this module has committed.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use sqlx::error::DatabaseError;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection, PgTransaction};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::error::HandlerError;
 use super::{Event, TransactionFn};
 use crate::model::reply::Reply;
+use crate::store::Store;
 
 const INVALID_TEXT_REPRESENTATION: &str = "22P02";
 const IN_FAILED_TRANSACTION: &str = "25P02";
@@ -25,6 +28,26 @@ const ROLLED_BACK: &str = "the transaction was rolled back";
 
 /// The summary of an error that occurred before the function was called.
 pub(super) const APPLY_FAILED: &str = "outbox_apply failed";
+
+/// After a function's timeout, how long another connection may take to say what became of its transaction.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(600);
+
+/// The same for the function's own connection, which is asked next.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// How long [`Applier::apply`] can take beyond its [`Deadline`]. With the finalizer's margin, a lease is taken over no
+/// sooner.
+pub(crate) const OVERTIME: Duration = Duration::from_millis(950);
+
+/// A cancelled statement and a dropped savepoint can each leave an error for the next statement on the connection.
+const CHECK_TRIES: usize = 3;
+
+/// When a function is cancelled, and where to ask about its transaction then.
+#[derive(Clone, Copy)]
+pub(crate) struct Deadline<'a> {
+    pub(super) at: Instant,
+    pub(super) store: &'a Store,
+}
 
 /// Calls functions by their qualified names, so that `search_path` stays the application's.
 pub(crate) struct Applier {
@@ -57,12 +80,25 @@ impl Applier {
         idempotency_key: &str,
         event: Event,
         function: &TransactionFn,
+        deadline: Option<Deadline<'_>>,
     ) -> Result<Uncommitted, HandlerError> {
         let (transaction_id, is_new) = self.record(tx, idempotency_key).await?;
 
         if is_new {
-            let call = AssertUnwindSafe(async { function(event, tx).await });
-            let returned = call.catch_unwind().await.unwrap_or_else(|panic| Err(HandlerError::panicked(&*panic)));
+            let call = AssertUnwindSafe(async { function(event, tx).await }).catch_unwind();
+            let ended = match deadline {
+                None => Ok(call.await),
+                Some(Deadline { at, store }) => timeout_at(at, call).await.map_err(|_elapsed| store),
+            };
+            let returned = match ended {
+                Ok(ended) => ended.unwrap_or_else(|panic| Err(HandlerError::panicked(&*panic))),
+                Err(store) => {
+                    let has_ended = Box::pin(self.has_lost_transaction(tx, transaction_id, store)).await;
+                    let error = HandlerError::timed_out();
+                    return Err(if has_ended { HandlerError::transaction_ended(Some(error)) } else { error });
+                }
+            };
+
             if let Err(error) = returned {
                 let has_ended = self.check(tx, transaction_id).await.is_err_and(|check| quotes(&check, ROLLED_BACK));
                 return Err(if has_ended { HandlerError::transaction_ended(Some(error)) } else { error });
@@ -71,6 +107,31 @@ impl Applier {
 
         // The record of a duplicate may be that of a request which then failed.
         Ok(Uncommitted { transaction_id, reply: if is_new { Reply::Recorded } else { Reply::None } })
+    }
+
+    /// Whether a function that was cancelled had lost its transaction before.
+    ///
+    /// Its own connection is asked last, since it may be running a statement, and a cancelled `begin` has left a
+    /// ROLLBACK to send. But only that connection can tell a loss from an SQL error or a disconnection, which
+    /// also abort the transaction, and after which nothing was written.
+    async fn has_lost_transaction(&self, connection: &mut PgConnection, transaction_id: i64, store: &Store) -> bool {
+        let status = sqlx::query_file_scalar!("src/inbox/handler/sql/transaction_status.sql", transaction_id);
+        let is_aborted = timeout(STATUS_TIMEOUT, status.fetch_one(store.executor())).await;
+        let is_aborted = is_aborted.ok().and_then(Result::ok).flatten();
+        if is_aborted == Some(false) {
+            return false;
+        }
+
+        let checking = async {
+            for _ in 0..CHECK_TRIES {
+                if self.check(connection, transaction_id).await.is_err_and(|check| quotes(&check, ROLLED_BACK)) {
+                    return true;
+                }
+            }
+            false
+        };
+        // An aborted transaction runs no statement, so one that is still running is outside of it.
+        timeout(CHECK_TIMEOUT, checking).await.unwrap_or(is_aborted == Some(true))
     }
 
     /// Whether the message has been applied. It rejects what [`apply`](Self::apply) would, and changes nothing.
