@@ -14,7 +14,7 @@ mod proxy;
 mod token;
 
 pub(crate) use proxy::Proxy;
-pub(crate) use token::Token;
+pub(crate) use token::{SESSION_PATH, Token};
 
 pub(crate) enum Policy {
     /// On loopback: whoever has the printed link.
@@ -31,8 +31,16 @@ impl Policy {
         }
     }
 
-    /// The path of the public URL, without a final slash.
+    /// The path above all pages, without a final slash.
     pub(super) fn prefix(&self) -> &str {
+        match self {
+            Self::Token(token) => token.path(),
+            Self::Proxy(_) => self.public_prefix(),
+        }
+    }
+
+    /// The same for a page that anyone can get.
+    pub(super) fn public_prefix(&self) -> &str {
         match self {
             Self::Token(_) => "",
             Self::Proxy(proxy) => proxy.url.path().trim_end_matches('/'),

@@ -1,12 +1,13 @@
 //! The state that all requests share.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
 
-use super::access::Policy;
+use super::access::{Policy, User};
 use super::connection::{Connection, Live};
-use super::failure::{Failure, READ_ONLY};
+use super::failure::{Failure, NEEDS_OPERATOR, READ_ONLY};
 use super::jobs::Jobs;
 
 pub(crate) struct App {
@@ -14,7 +15,6 @@ pub(crate) struct App {
     pub(crate) connections: Vec<Arc<Connection>>,
     pub(crate) jobs: Jobs,
     pub(crate) policy: Policy,
-    pub(crate) port: u16,
 }
 
 impl App {
@@ -33,6 +33,21 @@ impl App {
     pub(super) fn writable(&self, name: &str) -> Result<Arc<Live>, Failure> {
         let live = self.live(name)?;
         if live.access.can_operate { Ok(live) } else { Err(Failure::new(StatusCode::FORBIDDEN, READ_ONLY)) }
+    }
+
+    /// Like [`writable`](Self::writable), for what a responder may not do.
+    pub(super) fn operable(&self, name: &str) -> Result<Arc<Live>, Failure> {
+        let live = self.writable(name)?;
+        if live.access.exceeds_responder { Ok(live) } else { Err(Failure::new(StatusCode::FORBIDDEN, NEEDS_OPERATOR)) }
+    }
+
+    /// What this user can act as. Each database has a login of its own, so there can be several roles.
+    pub(super) fn roles(&self, user: &User) -> String {
+        if !user.is_operator {
+            return "viewer".to_owned();
+        }
+        let roles: BTreeSet<_> = self.connections.iter().filter_map(|it| Some(it.live().ok()?.role())).collect();
+        Vec::from_iter(roles).join(", ")
     }
 
     /// Fails immediately if the database is unreachable.

@@ -263,6 +263,16 @@ impl Live {
         }
     }
 
+    /// The role that the login's privileges amount to.
+    pub(super) const fn role(&self) -> &'static str {
+        match (self.access.can_operate, self.access.exceeds_responder) {
+            (true, true) => "operator",
+            (true, false) => "responder",
+            (false, true) => "read-only",
+            (false, false) => "reader",
+        }
+    }
+
     /// Whether to offer actions. `access` and the database's privileges enforce this.
     pub(super) const fn allows(&self, user: &User) -> bool {
         user.is_operator && self.access.can_operate
@@ -303,7 +313,7 @@ async fn bounded<T>(read: impl Future<Output = Result<T, StoreError>>) -> Result
 
 /// Holds are counted up to this.
 pub(crate) const MAX_HOLDS: u32 = 100;
-const OLDEST_LISTED: u32 = 5;
+pub(super) const OLDEST_LISTED: u32 = 5;
 
 pub(crate) struct Status {
     /// Ages count until then, since a waiting message may have been sent afterwards.

@@ -12,6 +12,8 @@ use crate::restore::{Repair, RepairReport};
 
 pub(crate) struct Declared {
     pub(crate) service: String,
+    /// Whether the service has functions in Rust, and so runs its dispatchers itself.
+    pub(crate) is_embedded: bool,
     /// Where its database's URL is.
     pub(crate) url: UrlSource,
     /// The inboxes that its routes lead to, by name.

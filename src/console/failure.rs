@@ -7,9 +7,13 @@ use axum::response::{IntoResponse, Response};
 use crate::operator::OperatorError;
 use crate::operator::resolution::AnswerError;
 use crate::store::StoreError;
+use crate::store::error::is_denial;
 
 pub(crate) const READ_ONLY: &str =
     "The console's database role or server is read-only. Actions need the operator role on the primary.";
+
+pub(crate) const NEEDS_OPERATOR: &str =
+    "The console's database role can retry and hold. Payloads and other actions need the operator role.";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
@@ -49,6 +53,9 @@ impl From<StoreError> for Failure {
 impl From<OperatorError> for Failure {
     fn from(error: OperatorError) -> Self {
         match error {
+            OperatorError::Store(error) if is_denial(&error) => {
+                Self::new(StatusCode::FORBIDDEN, format!("This needs the operator role: {error}"))
+            }
             OperatorError::Store(error) => error.into(),
             OperatorError::Resolve(AnswerError::Unknown(_)) => Self::not_found(error.to_string()),
             OperatorError::Resolve(AnswerError::Changed(id) | AnswerError::NotDead { id, .. }) => {

@@ -59,6 +59,7 @@ pub(crate) async fn serve(listener: TcpListener, app: Arc<App>, stop: Cancellati
         .route("/message/replace", post(replace::submit))
         .route("/holds", get(holds::show))
         .route("/hold", post(holds::hold))
+        .route("/holds/place", post(holds::place))
         .route("/unhold", post(holds::unhold))
         .route("/stop-waiting", post(stop_waiting::submit))
         .route("/bulk", post(bulk::plan))
@@ -85,7 +86,7 @@ pub(crate) async fn serve(listener: TcpListener, app: Arc<App>, stop: Cancellati
         .with_state(Arc::clone(&app));
 
     let prefix = app.policy.prefix();
-    link::set_prefix(prefix);
+    link::set_prefixes(prefix, app.policy.public_prefix());
     // A proxy may pass the prefix on or strip it, and probes do not know it.
     let router = match prefix {
         "" => router,
@@ -113,13 +114,13 @@ async fn guard(
 ) -> Response {
     let user = match authenticate(&app, peer, &request) {
         Ok(user) => user,
-        Err(response) => return render(*response, None),
+        Err(response) => return render(&app, *response, None),
     };
 
     let is_action = !is_read(request.method());
     if is_action && !user.is_operator {
         let text = "Viewers cannot act or view payloads, so nothing was changed. Ask an operator.";
-        return render(Failure::new(StatusCode::FORBIDDEN, text).into_response(), Some(&user));
+        return render(&app, Failure::new(StatusCode::FORBIDDEN, text).into_response(), Some(&user));
     }
 
     let mut parameters = url::form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
@@ -139,7 +140,7 @@ async fn guard(
         }
     }
 
-    render(response, Some(&user))
+    render(&app, response, Some(&user))
 }
 
 /// The user, or else the response that ends the request.
@@ -154,7 +155,7 @@ fn authenticate(app: &App, peer: SocketAddr, request: &Request) -> Result<User, 
     match (&destination.token, token.user(request.headers())) {
         // The redirect takes the token out of the address, which users share.
         (Some(given), _) if token.accepts(given) => {
-            Err(Box::new(([(SET_COOKIE, token.cookie(app.port))], Redirect::to(&destination.href())).into_response()))
+            Err(Box::new(([(SET_COOKIE, token.cookie())], Redirect::to(&destination.href())).into_response()))
         }
         (Some(_), Some(_)) => Err(Box::new(Redirect::to(&destination.href()).into_response())),
         (None, Some(user)) => Ok(user),
@@ -162,10 +163,10 @@ fn authenticate(app: &App, peer: SocketAddr, request: &Request) -> Result<User, 
     }
 }
 
-fn render(mut response: Response, user: Option<&User>) -> Response {
+fn render(app: &App, mut response: Response, user: Option<&User>) -> Response {
     let failure = response.extensions_mut().remove::<Failure>().map(|failure| Page::of_failure(&failure));
     match failure.or_else(|| response.extensions_mut().remove::<Page>()) {
-        Some(page) => (response.status(), page.render(user)).into_response(),
+        Some(page) => (response.status(), page.render(user.map(|user| (user, app.roles(user))))).into_response(),
         None => response,
     }
 }

@@ -106,9 +106,9 @@ pub(crate) struct Blocked {
     /// Unfinished messages behind it, capped at 1,000. Only [`count_waiting`] sets it.
     pub(crate) waiting: i64,
     /// One recent failure is no reason to list it, but an operator may already act on it.
-    is_confirmed: bool,
+    pub(crate) is_confirmed: bool,
     /// False for a dead message behind another.
-    is_head: bool,
+    pub(crate) is_head: bool,
 }
 
 impl Blocked {

@@ -25,8 +25,8 @@ pub enum OperatorError {
         /// The cause and its remedy.
         reason: String,
     },
-    /// The message would still be invalid or be dropped as a duplicate, or a new aggregate id would
-    /// break the order.
+    /// The message would still be invalid, could be dropped as a duplicate or be applied twice, or a new
+    /// aggregate id would break the order.
     #[error("message {id} is unchanged: {reason}")]
     #[non_exhaustive]
     Unsendable {
@@ -100,7 +100,11 @@ pub enum OperatorError {
     #[error("the name must not be empty")]
     EmptyName,
     /// A hold on this name would have no effect.
-    #[error("unknown {kind} `{}`: correct the name, or hold it in advance", name.escape_debug())]
+    #[error(
+        "no {kind} {} is known: {}, or add --in-advance if it does not exist yet",
+        quoted(name),
+        correction(suggestions)
+    )]
     #[non_exhaustive]
     UnknownName {
         /// The kind of target.
@@ -135,6 +139,16 @@ pub enum OperatorError {
     /// The database failed. No other variant contains a [`StoreError`].
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+/// Stray whitespace may be the only mistake, so it stays visible.
+fn quoted(name: &str) -> String {
+    format!("`{}`", name.escape_debug())
+}
+
+fn correction(suggestions: &[String]) -> String {
+    let names: Vec<_> = suggestions.iter().map(|name| quoted(name)).collect();
+    if names.is_empty() { "correct it".to_owned() } else { format!("use {}", names.join(" or ")) }
 }
 
 impl From<AnswerError> for OperatorError {

@@ -22,14 +22,17 @@ pub struct Viewed {
     pub headers: String,
 }
 
-/// Reads a message's contents. The audit entry is committed first.
+/// Reads a message's contents, and returns them once the audit entry is committed.
 ///
 /// # Errors
 /// The message does not exist, or the database failed.
 pub async fn view(store: &Store, id: MessageId, by: &str) -> Result<Viewed, OperatorError> {
-    if !audit_view(store, id, by).await? {
-        return Err(AnswerError::Unknown(id).into());
-    }
+    // A read that fails, as for lack of a privilege, has shown nothing.
+    let viewed = read(store, id).await?;
+    if audit_view(store, id, by).await? { Ok(viewed) } else { Err(AnswerError::Unknown(id).into()) }
+}
+
+async fn read(store: &Store, id: MessageId) -> Result<Viewed, OperatorError> {
     let contents = inspect::contents(store, id).await?.ok_or(AnswerError::Unknown(id))?;
     let Ok(mut headers) = serde_json::from_str::<serde_json::Map<_, _>>(&contents.headers) else {
         return Ok(Viewed { payload: Some(contents.payload), is_text: false, headers: contents.headers });

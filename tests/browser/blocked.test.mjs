@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { test } from 'node:test'
 import { order } from '../../examples/console/orders.mjs'
-import { confirm, edit, follow, plan, reach, see, submit } from './support/browser.mjs'
+import { confirm, edit, follow, plan, reach, see, submit, visit } from './support/browser.mjs'
 import { booked, open } from './support/fixture.mjs'
 
 const BUGS = `
@@ -40,7 +40,7 @@ const FIRST_FAILURE = 'SELECT min(failed_at) FROM billing.outbox_failure'
 test('300 failing orders are grouped by cause, and one retry of each applies them in order', async (t) => {
   const { scratch, pipeline, page, origin } = await open(t, {})
   await pipeline.billing.pool.query(BUGS)
-  await page.goto(origin + (await alertPath()))
+  await visit(page, origin + (await alertPath()))
   const orders = Array.from({ length: 300 }, (_, index) => order(pipeline.newOrderId(), costing(1 + (index % 2)), 2))
   await pipeline.write(orders.flat())
   // Healthy orders keep the circuit breaker closed, as in a service with traffic.
@@ -85,7 +85,7 @@ test('300 failing orders are grouped by cause, and one retry of each applies the
 test('a poison message without other traffic is found and replaced', async (t) => {
   const { pipeline, page, origin } = await open(t, {})
   await pipeline.billing.pool.query(BUGS)
-  await page.goto(origin + (await alertPath()))
+  await visit(page, origin + (await alertPath()))
   await pipeline.write(order('order-42', costing(1), 2))
 
   await follow(page, /is closed/)

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { confirm, follow, plan, reach, see, submit } from './support/browser.mjs'
+import { confirm, follow, plan, reach, see, submit, visit } from './support/browser.mjs'
 import { audited, booked, open } from './support/fixture.mjs'
 
 /**
@@ -16,6 +16,7 @@ async function assertFlowed(pipeline, count) {
 test("from an alert's link, 300 gates of two causes flow again in order", async (t) => {
   const { pipeline, page, context, console } = await open(t, { header: 150, country: 150 })
   await context.clearCookies()
+  await page.evaluate(() => localStorage.clear())
 
   await page.goto(`${console.origin}/causes`)
   await page.getByLabel('Link or token').fill(console.link)
@@ -36,7 +37,7 @@ test("from an alert's link, 300 gates of two causes flow again in order", async 
 
 test('a bulk action finishes after its tab is closed', async (t) => {
   const { scratch, pipeline, page, context, origin } = await open(t, { header: 20 })
-  await page.goto(`${origin}/causes`)
+  await visit(page, `${origin}/causes`)
   await follow(page, /header name/)
   await plan(page, { header: 'user agent', rate: 10 })
   // While the last gate is locked, the action cannot finish.
@@ -52,13 +53,13 @@ test('a bulk action finishes after its tab is closed', async (t) => {
   await scratch.until('the action', async () => (await audited(pipeline, 'shop')).length === 20)
   await assertFlowed(pipeline, 20)
   const later = await context.newPage()
-  await later.goto(`${origin}/actions`)
+  await visit(later, `${origin}/actions`)
   await see(later, '20 of 20')
 })
 
 test('Stop leaves the remaining gates as they were', async (t) => {
   const { pipeline, page, origin } = await open(t, { header: 200 })
-  await page.goto(`${origin}/causes`)
+  await visit(page, `${origin}/causes`)
   await follow(page, /header name/)
   await plan(page, { header: 'user agent', rate: 1 })
   await confirm(page, 200)

@@ -18,7 +18,7 @@ async function atGate(t) {
     })
     incoming.pipe(forwarded.on('error', () => outgoing.destroy()))
   })
-  await fixture.page.goto(front)
+  await fixture.page.goto(front + new URL(fixture.page.url()).pathname)
   await openGate(fixture.page, 'order-1000')
   return { ...fixture, front }
 }

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { order } from '../../examples/console/orders.mjs'
-import { edit, follow, openGate, retry, search, see, submit } from './support/browser.mjs'
+import { edit, follow, navigate, openGate, retry, search, see, submit, visit } from './support/browser.mjs'
 import { audited, open } from './support/fixture.mjs'
 
 /** Without spaces, which SQS rejects in an aggregate id. */
@@ -22,10 +23,54 @@ test('a form posted from another origin changes nothing', async (t) => {
 
   const [request] = await Promise.all([page.waitForRequest((it) => it.method() === 'POST'), submit(page, 'Send')])
 
-  assert.match((await request.headerValue('cookie')) ?? '', /outbox_console_/)
+  assert.match((await request.headerValue('cookie')) ?? '', /outbox_console=/)
   assert.equal((await request.response())?.status(), 403)
   await see(page, 'nothing was changed')
   assert.deepEqual(await audited(pipeline, 'billing'), [])
+})
+
+test('another service of the host does not get the cookie', async (t) => {
+  const { scratch, page } = await open(t, {})
+  const other = await scratch.serve(({ headers }, response) => void response.end(`cookie: ${headers.cookie}`))
+
+  const response = await page.goto(`${other}/causes`)
+
+  assert.equal(await response?.text(), 'cookie: undefined')
+})
+
+test('a double click acts once, and shows what it did', async (t) => {
+  const { pipeline, page } = await open(t, { country: 1 })
+  /**
+   * @param {import('playwright-core').Locator} form
+   * @param {string} name
+   */
+  const doubleClick = async (form, name) => {
+    await form.evaluate((it) => it.closest('details')?.setAttribute('open', ''))
+    await form.getByLabel('Reason').fill('Twice')
+    // The first response is held back until both clicks have happened.
+    const click = (/** @type {HTMLElement} */ button) => {
+      button.click()
+      setTimeout(() => button.click(), 100)
+    }
+    const slowly = async (/** @type {import('playwright-core').Route} */ route) => {
+      const response = await route.fetch({ maxRedirects: 0 })
+      await sleep(500)
+      await route.fulfill({ response }).catch(() => {})
+    }
+    await page.route(/\/(resolve|hold|unhold)\?/, slowly)
+    await navigate(page, () => form.getByRole('button', { name, exact: true }).evaluate(click))
+    await page.unrouteAll()
+  }
+
+  await openGate(page, 'order-1000')
+  await doubleClick(page.getByRole('form', { name: 'Retry' }), 'Retry')
+  await see(page, 'It was retried')
+  await search(page, 'order-1000')
+  await doubleClick(page.locator('form[action*="/hold?outbox=billing"]'), 'Hold in billing')
+  await doubleClick(page.locator('form[action*="/unhold?"]'), 'Release the hold')
+  await see(page, 'Timeline')
+
+  assert.deepEqual((await audited(pipeline, 'billing')).map(({ action }) => action), ['retry'])
 })
 
 test('markup in ids, payloads, errors and reasons stays text', async (t) => {
@@ -41,7 +86,7 @@ test('markup in ids, payloads, errors and reasons stays text', async (t) => {
 
   await search(page, `query${MARKUP}`)
   await shows('query')
-  await page.goto(`${origin}/causes`)
+  await visit(page, `${origin}/causes`)
   await shows('event')
   await follow(page, /no tax rate/)
   await shows('id', 'event', 'country')
@@ -56,12 +101,12 @@ test('markup in ids, payloads, errors and reasons stays text', async (t) => {
   await see(page, '<u/class=injected>')
   await shows()
   await search(page, id)
-  await page.locator('form[action^="/hold"]').first().getByLabel('Reason').fill(`hold${MARKUP}`)
+  await page.locator('form[action*="/hold?"]').first().getByLabel('Reason').fill(`hold${MARKUP}`)
   await submit(page, 'Hold in billing')
   await shows('id', 'event', 'country', 'hold')
-  await page.goto(`${origin}/holds?outbox=billing`)
+  await visit(page, `${origin}/holds?outbox=billing`)
   await shows('id', 'hold')
-  await page.goto(`${origin}/audit?outbox=billing`)
+  await visit(page, `${origin}/audit?outbox=billing`)
   await shows('id', 'reason')
 })
 

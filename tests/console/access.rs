@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::fixture::{ERROR, Fixture, MESSAGE, actions, everything, pages};
+use crate::page::Page;
 use crate::process::{Console, PROXY};
 
 /// Asserts that these options are a usage error, and returns it.
@@ -19,8 +20,7 @@ async fn rejected(args: &[&str]) -> String {
 async fn without_the_token_nothing_is_shown_or_changed() {
     let it = Fixture::new(1).await;
     let (anonymous, before) = (it.console.anonymous(), everything(&it.store).await);
-    for client in
-        [anonymous.with("Cookie", "outbox_console_1="), anonymous.with("X-Forwarded-User", "alice"), anonymous]
+    for client in [anonymous.with("Cookie", "outbox_console="), anonymous.with("X-Forwarded-User", "alice"), anonymous]
     {
         for page in pages() {
             client.get(&page).await.is(401).has("Sign in").lacks(ERROR).lacks(&it.console.token);
@@ -35,11 +35,33 @@ async fn without_the_token_nothing_is_shown_or_changed() {
 #[tokio::test]
 async fn the_token_moves_from_the_address_to_a_cookie() {
     let it = Fixture::new(1).await;
-    let response = it.console.anonymous().get(&format!("{MESSAGE}&token={}", it.console.token)).await;
-    assert_eq!(response.location(), MESSAGE);
+    let link = format!("{MESSAGE}&token={}", it.console.token);
+    let response = Page::parse(&it.console.anonymous().raw_response("GET", &link, "").await);
+
+    let path = response.location().strip_suffix(MESSAGE).unwrap();
     let (cookie, attributes) = response.header("set-cookie").unwrap().split_once("; ").unwrap();
-    assert_eq!(attributes, "Path=/; HttpOnly; SameSite=Lax");
-    it.console.anonymous().with("Cookie", &format!("a=b; {cookie}")).get(MESSAGE).await.is(200).has(ERROR);
+    assert!(path.starts_with("/session-"), "{path}");
+    assert_eq!(attributes, format!("Path={path}; HttpOnly; SameSite=Lax"));
+    it.console.anonymous().with("Cookie", &format!("a=b; {cookie}")).get(response.location()).await.is(200).has(ERROR);
+}
+
+#[tokio::test]
+async fn the_path_of_the_cookie_is_not_revealed_without_the_token() {
+    let it = Fixture::new(0).await;
+    let anonymous = it.console.anonymous();
+
+    for (client, method) in [(&anonymous, "GET"), (&anonymous, "POST"), (&anonymous.with("Host", "a.example"), "GET")] {
+        let response = client.raw_response(method, "/?token=wrong", "").await;
+        assert!(!response.contains("/session-"), "{response}");
+    }
+}
+
+#[tokio::test]
+async fn a_link_from_before_a_restart_leads_to_its_page() {
+    let it = Fixture::new(1).await;
+    let link = format!("/session-0123456789abcdef{MESSAGE}&token={}", it.console.token);
+
+    assert_eq!(it.console.anonymous().get(&link).await.location(), MESSAGE);
 }
 
 #[tokio::test]
@@ -48,7 +70,7 @@ async fn the_token_of_another_console_is_rejected() {
     let other = Console::start(it.database.url(), &[]).await;
     let response = it.console.anonymous().get(&format!("/?token={}", other.token)).await;
     assert_eq!(response.is(401).has("not valid").header("set-cookie"), None);
-    it.console.anonymous().with("Cookie", &format!("outbox_console_1={}", other.token)).get("/").await.is(401);
+    it.console.anonymous().with("Cookie", &format!("outbox_console={}", other.token)).get("/").await.is(401);
 }
 
 #[tokio::test]

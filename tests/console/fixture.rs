@@ -174,6 +174,7 @@ pub(crate) async fn actions(store: &Store) -> Vec<Form> {
         form(&format!("/message/replace?{seen}")).with("payload", "{}").with("headers", "{}"),
         form("/stop-waiting?outbox=default&id=order-1"),
         form("/hold?outbox=default&kind=aggregate&name=order-1"),
+        form("/holds/place?outbox=default").with("kind", "aggregate-type").with("name", "order"),
         form("/unhold?outbox=default&kind=aggregate&name=order-1&since=1"),
         form(&cause("default").replace("/causes", "/bulk")).with("action", "skip").with("rate", "100"),
         form("/resend?outbox=default&id=order-1").with("purpose", "again"),

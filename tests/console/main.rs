@@ -10,6 +10,7 @@ mod chain;
 mod commands;
 mod connections;
 mod fixture;
+mod holds;
 mod input;
 #[allow(dead_code, reason = "shared with the tests of the command line")]
 #[path = "../cli/logins.rs"]

@@ -1,4 +1,4 @@
-//! The order of the overview.
+//! What the overview lists, and in which order.
 
 use test_support::Database;
 
@@ -16,4 +16,13 @@ async fn a_failing_inbox_is_shown_above_a_healthy_outbox() {
     let page = it.client.until("/", "billing needs attention").await;
     let position = |name: &str| page.body.find(&format!("<h2>{name}</h2>")).unwrap();
     assert!(position("billing") < position("default"), "{}", page.text());
+}
+
+#[tokio::test]
+async fn it_counts_the_gates_that_it_does_not_list() {
+    let it = Fixture::new(7).await;
+
+    let page = it.client.until("/", "7 blocked aggregates").await;
+
+    assert_eq!((page.rows().len(), page.link("2 more gates").is_some()), (5, true));
 }

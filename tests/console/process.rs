@@ -118,7 +118,7 @@ impl Client {
     }
 
     /// HTTP/1.0, so that the body ends with the connection.
-    pub(crate) async fn send(&self, method: &str, path: &str, body: &str) -> Page {
+    pub(crate) async fn raw_response(&self, method: &str, path: &str, body: &str) -> String {
         let mut request = format!("{method} {path} HTTP/1.0\r\nContent-Length: {}\r\n", body.len());
         for (name, value) in &self.headers {
             write!(request, "{name}: {value}\r\n").unwrap();
@@ -127,7 +127,16 @@ impl Client {
         let (mut stream, mut response) = (TcpStream::connect(&self.address).await.unwrap(), String::new());
         stream.write_all(request.as_bytes()).await.unwrap();
         timeout(TIMEOUT, stream.read_to_string(&mut response)).await.unwrap().unwrap();
-        Page::parse(&response)
+        response
+    }
+
+    /// The console also responds outside of its random path, so tests can leave that out of their addresses.
+    pub(crate) async fn send(&self, method: &str, path: &str, body: &str) -> Page {
+        let response = self.raw_response(method, path, body).await;
+        match response.find("/session-") {
+            Some(at) => Page::parse(&response.replace(&response[at..at + "/session-".len() + 16], "")),
+            None => Page::parse(&response),
+        }
     }
 
     pub(crate) async fn get(&self, path: &str) -> Page {

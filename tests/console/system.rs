@@ -49,3 +49,10 @@ async fn a_copied_command_names_the_service() {
     let copied = client.post(&form.with("copy", "true")).await.body;
     assert!(copied.starts_with("outbox hold --service=shop --schema=public "), "{copied}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_overview_names_a_rust_service_that_is_stopped() {
+    let shop = Shop::with("outbox.route.order = 'shop'\ninbox.billing.embedded-handler = true").await;
+
+    shop.console.client().await.until("/", "Start the service shop").await.lacks("outbox receive").lacks("outbox run");
+}

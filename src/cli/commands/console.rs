@@ -144,6 +144,7 @@ pub(super) fn declare(mut targets: Vec<ConnectionSpec>, system: &System) -> Vec<
         });
         target.declared = Some(Arc::new(Declared {
             service: part.service.clone(),
+            is_embedded: system.parts().iter().any(|it| it.service == part.service && it.has_embedded_handler()),
             url: part.database.locator().url,
             readers: readers.collect(),
             has_producer: links.iter().any(|link| link.inbox.name() == target.name),
@@ -228,7 +229,7 @@ pub(super) async fn serve(
     let _late = timeout(STARTUP_WAIT, join_all(connections.iter().map(|it| it.first_probe()))).await;
 
     announce(&policy.link(address), address)?;
-    let app = Arc::new(App { connections, jobs: Jobs::new(stop.clone()), policy, port: address.port() });
+    let app = Arc::new(App { connections, jobs: Jobs::new(stop.clone()), policy });
     let server = tokio::spawn(server::serve(listener, Arc::clone(&app), stop.clone()));
     stop.cancelled().await;
     let _late = timeout(SHUTDOWN_GRACE, async { tokio::join!(server, app.jobs.finished()) }).await;

@@ -1,6 +1,5 @@
 //! `outbox hold`
 
-use anyhow::anyhow;
 use clap::Args;
 use serde_json::json;
 use tracing::warn;
@@ -13,7 +12,6 @@ use crate::consumers::Consumer;
 use crate::display::text::{exact_name, one_line};
 use crate::input::values::not_blank;
 use crate::model::target::HoldKind;
-use crate::operator::OperatorError;
 use crate::options::database::DatabaseArgs;
 use crate::store::{Store, StoreError};
 use crate::system::System;
@@ -65,7 +63,7 @@ async fn hold(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow
     if needs_no_check || has_unordered {
         target.hold_in_advance(&store, &by, &reason).await?;
     } else {
-        target.hold(&store, &by, &reason).await.map_err(with_remedy)?;
+        target.hold(&store, &by, &reason).await?;
     }
 
     // The hold is committed, so a failure of this query is not an error.
@@ -101,14 +99,4 @@ async fn effect_on_inbox(store: &Store, name: &str, recorded: &[Consumer]) -> Re
         "Any other inbox of its route continues, and this one is owed those messages"
     };
     Ok(format!("only messages already on their way will still reach it. {others}"))
-}
-
-fn with_remedy(error: OperatorError) -> anyhow::Error {
-    let OperatorError::UnknownName { kind, name, suggestions, .. } = error else { return error.into() };
-    // Stray whitespace may be the only mistake, so keep it visible.
-    let quoted = |name: &String| format!("`{}`", name.escape_debug());
-    let suggestions: Vec<_> = suggestions.iter().map(quoted).collect();
-    let remedy =
-        if suggestions.is_empty() { "correct it".to_owned() } else { format!("use {}", suggestions.join(" or ")) };
-    anyhow!("no {kind} {} is known: {remedy}, or add --in-advance if it does not exist yet", quoted(&name))
 }

@@ -1,4 +1,7 @@
 //! Access on loopback: a random token in the link, then in a cookie.
+//!
+//! A browser sends a cookie to every port of its host, and so to whatever else listens there. So the pages and the
+//! cookie are under a random path, which no other service has. Only a request with the token learns it.
 
 use std::net::IpAddr;
 
@@ -10,15 +13,26 @@ use subtle::ConstantTimeEq as _;
 use super::User;
 use crate::console::failure::Failure;
 
+const COOKIE_NAME: &str = "outbox_console";
+
+/// How the random path starts.
+pub(crate) const SESSION_PATH: &str = "/session-";
+
 pub(crate) struct Token {
     secret: String,
+    path: String,
     name: String,
 }
 
 impl Token {
     /// `name` is the operator for the audit log.
     pub(crate) fn new(name: String) -> Self {
-        Self { secret: format!("{:032x}", rand::random::<u128>()), name }
+        let path = format!("{SESSION_PATH}{:016x}", rand::random::<u64>());
+        Self { secret: format!("{:032x}", rand::random::<u128>()), path, name }
+    }
+
+    pub(super) fn path(&self) -> &str {
+        &self.path
     }
 
     pub(super) fn secret(&self) -> &str {
@@ -31,16 +45,16 @@ impl Token {
         given.as_bytes().ct_eq(self.secret.as_bytes()).into()
     }
 
-    /// `Lax`, so that an alert's link works. Cookies ignore ports, so the name has it.
-    pub(crate) fn cookie(&self, port: u16) -> String {
-        format!("outbox_console_{port}={}; Path=/; HttpOnly; SameSite=Lax", self.secret)
+    /// `Lax`, so that a link in a ticket works.
+    pub(crate) fn cookie(&self) -> String {
+        format!("{COOKIE_NAME}={}; Path={}; HttpOnly; SameSite=Lax", self.secret, self.path)
     }
 
     pub(crate) fn user(&self, headers: &HeaderMap) -> Option<User> {
         let lines = headers.get_all(COOKIE).iter().map(|line| String::from_utf8_lossy(line.as_bytes()));
         let has_token = |line: &str| {
             let mut cookies = line.split(';').filter_map(|cookie| cookie.trim().split_once('='));
-            cookies.any(|(name, value)| name.starts_with("outbox_console_") && self.accepts(value))
+            cookies.any(|(name, value)| name == COOKIE_NAME && self.accepts(value))
         };
         lines.into_iter().any(|line| has_token(&line)).then(|| User { name: self.name.clone(), is_operator: true })
     }

@@ -1,4 +1,4 @@
-// Local times, updates and the clipboard. Every page and form also works without this script.
+// Local times, updates, double clicks and the clipboard. Every page and form also works without this script.
 'use strict'
 
 const TIME = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium' })
@@ -121,6 +121,16 @@ document.addEventListener('submit', async (event) => {
   }
 })
 
+// A second click would replace the first one's result with its own, which is that nothing was changed.
+let submittedAt = -Infinity
+document.addEventListener('submit', (event) => {
+  const isAction = event.target instanceof HTMLFormElement && event.target.getAttribute('method') === 'post'
+  if (!isAction || event.defaultPrevented) return
+  if (event.timeStamp - submittedAt < FETCH_TIMEOUT_MS) event.preventDefault()
+  else submittedAt = event.timeStamp
+})
+addEventListener('pageshow', () => void (submittedAt = -Infinity))
+
 for (const button of document.querySelectorAll('button[data-copy]')) {
   button.removeAttribute('hidden')
   button.addEventListener('click', async () => {
@@ -145,3 +155,14 @@ if (address.searchParams.has('done')) {
 localize(document)
 document.getElementById('zone')?.replaceChildren(`Times are in ${TIME.resolvedOptions().timeZone}.`)
 if (document.body.dataset.refresh) keepUpdated(Number(document.body.dataset.refresh))
+
+// The cookie belongs to a random path, which an alert's link lacks. Unlike a cookie, this storage is for one port.
+const signIn = document.getElementById('sign-in')
+if (document.body.dataset.sessionPath) {
+  localStorage.setItem('session-path', document.body.dataset.sessionPath)
+} else if (signIn && !address.searchParams.has('token')) {
+  const path = localStorage.getItem('session-path')
+  if (path && !address.pathname.startsWith(path)) {
+    location.replace(path + signIn.getAttribute('action') + address.search + address.hash)
+  }
+}

@@ -170,7 +170,7 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
     let mut reading = live.blocked(OWN_PAGE_WAIT).await;
 
     // A link to a new cause must not find it resolved.
-    let has_none = |census: &Census| !census.heads.iter().any(|head| head.matches(wanted));
+    let has_none = |census: &Census| !census.heads.iter().chain(&census.dead_behind).any(|it| it.matches(wanted));
     if reading.as_ref().is_some_and(|it| it.started.elapsed() > RECOUNT_AFTER && it.value.as_ref().is_ok_and(has_none))
     {
         live.changed();
@@ -182,7 +182,10 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
 
     let now = live.now();
     let heads: Vec<_> = census.heads.iter().filter(|head| head.matches(wanted)).collect();
-    let behind = census.dead_behind.iter().filter(|it| it.matches(wanted)).count();
+    let dead_behind: Vec<_> = census.dead_behind.iter().filter(|it| it.matches(wanted)).collect();
+    let behind = dead_behind.len();
+    // Late messages stand behind their successors, so their cause may have no head at all.
+    let (heads, noun) = if heads.is_empty() { (dead_behind, "dead message") } else { (heads, "blocked aggregate") };
 
     let remaining = &heads[heads.partition_point(|head| Some(head.seen.id) <= filter.after)..];
     let listed = &remaining[..remaining.len().min(PAGE_SIZE)];
@@ -218,7 +221,7 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
         @if let Some(group) = group(heads.iter().copied()).first() {
             h1.long { (title(group.first.cause.text())) }
             p.lead {
-                (states(group)) " " strong { (counted(group.aggregates(), "blocked aggregate")) } " · " (waiting(group))
+                (states(group)) " " strong { (counted(group.aggregates(), noun)) } " · " (waiting(group))
                 " waiting behind · the oldest has waited " (since(group.oldest.since, now)) (as_of(reading.started))
             }
             (truncation(&census.heads))

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use chrono::DateTime;
 use maud::{Markup, html};
@@ -15,10 +16,11 @@ use crate::console::command::Command;
 use crate::console::connection::{Live, MAX_WAITING};
 use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
-use crate::console::ui::form::{buttons, reason};
+use crate::console::ui::form::{buttons, input, reason};
 use crate::console::ui::layout::{Page, Tone, empty, notice, table, tabs};
 use crate::console::ui::link::{self, aggregate_href, href, pager};
 use crate::console::ui::text::{name, number, prose, quote, time};
+use crate::input::name::Name;
 use crate::model::target::HoldKind;
 use crate::operator;
 use crate::operator::hold::{Hold, HoldError};
@@ -48,6 +50,61 @@ pub(crate) struct Form {
     copy: bool,
 }
 
+/// A hold on a name that the operator types.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct TypedHold {
+    kind: String,
+    name: String,
+    in_advance: bool,
+    reason: String,
+    copy: bool,
+}
+
+impl TypedHold {
+    fn card(&self, live: &Live, problem: Option<&str>) -> Markup {
+        let is_destination = self.kind == "queue";
+        html! {
+            section.card {
+                h2 { "Hold a type or a destination" }
+                @if let Some(problem) = problem { (notice(Tone::Bad, &html! { span { strong { "Not held. " } (prose(problem)) } })) }
+                form.stack method="post" action=(href("/holds/place", &[("outbox", &live.name)])) aria-label="Hold" {
+                    fieldset {
+                        legend { "What to hold" }
+                        label.choice {
+                            input type="radio" name="kind" value="aggregate-type" checked[!is_destination];
+                            span { "All aggregates of a type" }
+                        }
+                        label.choice {
+                            input type="radio" name="kind" value="queue" checked[is_destination];
+                            span { "All messages for a destination" }
+                        }
+                    }
+                    (input("Its name", "name", &self.name))
+                    label.choice {
+                        input type="checkbox" name="in_advance" value="true" checked[self.in_advance];
+                        span { "It does not exist yet (" code { "--in-advance" } ")" }
+                    }
+                    (reason(&self.reason))
+                    (buttons(&format!("Hold in {}", live.name), ""))
+                }
+            }
+        }
+    }
+
+    async fn place(&self, live: &Live, kind: HoldKind, by: &str) -> Result<(), Failure> {
+        let name = Name::parse(&self.name).map_err(|_| OperatorError::EmptyName)?;
+        let target = HoldTarget::new(kind, &name.resolve(kind, &live.store).await?)?;
+        let reason = extract::reason(&self.reason)?;
+
+        if self.in_advance {
+            Ok(target.hold_in_advance(&live.store, by, reason).await?)
+        } else {
+            Ok(target.hold(&live.store, by, reason).await?)
+        }
+    }
+}
+
 impl Address {
     fn kind(&self) -> Option<HoldKind> {
         KINDS.into_iter().find(|(_, name)| *name == self.kind).map(|(kind, _)| kind)
@@ -58,8 +115,8 @@ impl Address {
         Ok((app.writable(self.outbox.as_deref().ok_or_else(incomplete)?)?, self.kind().ok_or_else(incomplete)?))
     }
 
-    fn command(&self, live: &Live, subcommand: &str, form: &Form) -> Command {
-        let command = Command::new(live, subcommand).flag("in-advance", subcommand == "hold").reason(&form.reason);
+    fn command(&self, live: &Live, subcommand: &str, in_advance: bool, reason: &str) -> Command {
+        let command = Command::new(live, subcommand).flag("in-advance", in_advance).reason(reason);
         match self.kind() {
             Some(HoldKind::Aggregate) => command.argument(&self.name),
             Some(HoldKind::Queue) => command.option("destination", &self.name),
@@ -111,6 +168,7 @@ pub(crate) async fn show(
         p.lead { "A hold pauses an aggregate, a type or a destination until an operator releases it." }
         (tabs("/holds", app.connections.iter().map(|it| it.name.as_str()), &connection.name))
         section.card { @match &listed { Ok(listed) => (listed), Err(failure) => (notice(Tone::Bad, &prose(&failure.text))) } }
+        @if let Some(live) = connection.live().ok().filter(|live| live.allows(&user)) { (TypedHold::default().card(&live, None)) }
     };
     Ok((listed.err().map(|failure| failure.status).unwrap_or_default(), Page::new("/holds", "Holds", body))
         .into_response())
@@ -149,13 +207,36 @@ pub(crate) async fn hold(
 ) -> Result<Response, Failure> {
     let (live, kind) = address.target(&app)?;
     if form.copy {
-        return Ok(address.command(&live, "hold", &form).into_response());
+        return Ok(address.command(&live, "hold", true, &form.reason).into_response());
     }
     // The name comes from a page and not from a keyboard, so there is no typo to catch.
     HoldTarget::new(kind, &address.name)?
         .hold_in_advance(&live.store, &user.name, extract::reason(&form.reason)?)
         .await?;
     Ok(address.after_action(&live))
+}
+
+pub(crate) async fn place(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(address): Params<Address>,
+    Fields(form): Fields<TypedHold>,
+) -> Result<Response, Failure> {
+    let address = Address { kind: form.kind.clone(), name: form.name.clone(), ..address };
+    let (live, kind) = address.target(&app)?;
+    if form.copy {
+        return Ok(address.command(&live, "hold", form.in_advance, &form.reason).into_response());
+    }
+
+    match form.place(&live, kind, &user.name).await {
+        Ok(()) => Ok(address.after_action(&live)),
+        // The form stays, so that a typo is quick to correct.
+        Err(Failure { status: status @ StatusCode::UNPROCESSABLE_ENTITY, text }) => {
+            let body = html! { h1 { "Holds" } (form.card(&live, Some(&text))) };
+            Ok((status, Page::new("/holds", "Holds", body)).into_response())
+        }
+        Err(failure) => Err(failure),
+    }
 }
 
 pub(crate) async fn unhold(
@@ -166,7 +247,7 @@ pub(crate) async fn unhold(
 ) -> Result<Response, Failure> {
     let (live, kind) = address.target(&app)?;
     if form.copy {
-        return Ok(address.command(&live, "unhold", &form).into_response());
+        return Ok(address.command(&live, "unhold", false, &form.reason).into_response());
     }
     let stale = || Failure::conflict("This hold was released or replaced since the page was loaded. Reload it.");
     let held_at = address.since.and_then(DateTime::from_timestamp_micros).ok_or_else(stale)?;

@@ -68,7 +68,7 @@ pub(crate) async fn show_payload(
     Params(address): Params<Address>,
     Fields(form): Fields<PayloadForm>,
 ) -> Result<Response, Failure> {
-    let live = app.writable(&address.outbox)?;
+    let live = app.operable(&address.outbox)?;
     if form.copy {
         return Ok(Command::for_message(&live, "show", address.id).flag("payload", true).into_response());
     }
@@ -127,7 +127,7 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
                     section.card {
                         header {
                             h2 { "Error" }
-                            @if let Some(head) = blocked {
+                            @if let Some(head) = blocked.filter(|head| head.is_confirmed) {
                                 span.about { a href=(cause_href(&live.name, &head.cause.key())) { "All with this cause" } }
                             }
                         }

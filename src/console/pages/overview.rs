@@ -11,7 +11,9 @@ use maud::{Markup, html};
 use super::repair;
 use crate::console::app::App;
 use crate::console::command::{Command, with_schema};
-use crate::console::connection::{Connection, Live, MAX_BLOCKED, MAX_HOLDS, MAX_WAITING, SHARED_PAGE_WAIT, Status};
+use crate::console::connection::{
+    Connection, Live, MAX_BLOCKED, MAX_HOLDS, MAX_WAITING, OLDEST_LISTED, SHARED_PAGE_WAIT, Status,
+};
 use crate::console::ui::layout::{Page, Tone, chip, notice, table};
 use crate::console::ui::link::{self, href};
 use crate::console::ui::plot::plot;
@@ -143,6 +145,7 @@ async fn card(app: &App, connection: &Connection) -> Finding {
         @for (tone, finding) in &findings { (notice(*tone, finding)) }
         (tiles(&live, status, heads.and_then(Result::ok)))
         (oldest(&live, status))
+        (unlisted_gates(&live, status, heads.and_then(Result::ok).unwrap_or_default()))
         (discarded(&live, status))
         @for it in &status.reconciliations {
             p.detail {
@@ -297,16 +300,24 @@ fn guard_findings(live: &Live, waits: &[GuardWait]) -> Vec<Finding> {
     findings
 }
 
+/// A Rust service runs its own dispatchers, but the file says so only if it has functions.
+fn how_to_start(live: &Live) -> Markup {
+    let command = if live.is_inbox && live.declared.is_none() { "outbox receive" } else { "outbox run" };
+    html! {
+        @match &live.declared {
+            Some(it) if it.is_embedded => { "Start the service " (name(&it.service)) "." }
+            Some(it) => { "Start " code { (command) } ", or the service " (name(&it.service)) " if it has its own." }
+            None => { "Start " code { (command) } ", or your Rust service if it has its own." }
+        }
+    }
+}
+
 fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
     let mut findings = Vec::new();
     let now = status.read_at;
 
     if status.dispatchers == 0 {
-        let command = if live.is_inbox { "receive" } else { "run" };
-        findings.push((
-            Tone::Bad,
-            html! { span { strong { "No dispatcher is running." } " Start " code { "outbox " (command) } "." } },
-        ));
+        findings.push((Tone::Bad, html! { span { strong { "No dispatcher is running." } " " (how_to_start(live)) } }));
     }
 
     findings.extend(status.outages.iter().take(MAX_OUTAGES).map(|outage| {
@@ -425,4 +436,18 @@ fn oldest(live: &Live, status: &Status) -> Markup {
         })
         .collect();
     html! { @if !rows.is_empty() { (table(&["Oldest waiting", "Aggregate", "Event", "Age", "State"], rows)) } }
+}
+
+/// How many gates the table of the [`oldest`] leaves out. A wait for a predecessor has a finding of its own.
+fn unlisted_gates(live: &Live, status: &Status, heads: &[Blocked]) -> Markup {
+    let is_listed = |head: &&Blocked| status.gates.iter().any(|gate| gate.row.id == head.seen.id);
+    let gates = heads.iter().filter(|head| head.kind.is_some_and(|kind| kind != GateKind::MissingPredecessor));
+    let more = gates.filter(|head| !is_listed(head)).count();
+
+    html! {
+        // The two readings can differ in age.
+        @if more > 0 && status.gates.len() == OLDEST_LISTED as usize {
+            p.detail { "And " a href=(href("/causes", &[("outbox", &live.name)])) { (counted(more, "more gate")) } "." }
+        }
+    }
 }

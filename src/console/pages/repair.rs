@@ -87,7 +87,7 @@ pub(crate) async fn plan(
     Params(Address { outbox }): Params<Address>,
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
-    let live = app.writable(&outbox)?;
+    let live = app.operable(&outbox)?;
     if !live.allows_all(&user) {
         return Err(Failure::new(StatusCode::FORBIDDEN, "A repair needs the operator role, so nothing was changed."));
     }

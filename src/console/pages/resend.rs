@@ -110,7 +110,7 @@ pub(crate) async fn plan(
     Params(Address { outbox, id }): Params<Address>,
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
-    let live = app.writable(&outbox)?;
+    let live = app.operable(&outbox)?;
 
     let no_purpose = || Failure::invalid("No purpose is chosen. Go back and choose one.");
     let (verb, command, feed) = match form.purpose.strip_prefix("missing:") {

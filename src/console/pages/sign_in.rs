@@ -3,7 +3,7 @@
 use axum::extract::Request;
 use maud::html;
 
-use crate::console::access::is_read;
+use crate::console::access::{SESSION_PATH, is_read};
 use crate::console::ui::layout::{Page, Tone, notice};
 use crate::console::ui::link::href;
 
@@ -20,6 +20,11 @@ impl Destination {
         if !is_read(request.method()) {
             return Self { path: "/".to_owned(), parameters: Vec::new(), token: None };
         }
+        // The link may be from before a restart, or from someone else's console.
+        let path = path
+            .strip_prefix(SESSION_PATH)
+            .map_or(path, |rest| rest.trim_start_matches(|c: char| c.is_ascii_hexdigit()));
+
         // A browser would read `//host` or `/\host` as another site.
         let name =
             path.strip_prefix('/').filter(|name| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'.'));
@@ -41,7 +46,7 @@ impl Destination {
                     (notice(Tone::Bad, &html! { "That token is not valid. It changes whenever the console starts." }))
                 }
                 p { "Paste the link that " code { "outbox console" } " printed when it started, or its token." }
-                form action=(self.path) {
+                form #sign-in action=(self.path) {
                     @for (name, value) in &self.parameters { input type="hidden" name=(name) value=(value); }
                     label.wide { span { "Link or token" } input type="password" name="token" required autocomplete="off"; }
                     div.buttons { button.primary { "Continue" } }

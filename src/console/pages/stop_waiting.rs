@@ -84,7 +84,7 @@ pub(crate) async fn submit(
     Params(address): Params<Address>,
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
-    let live = app.writable(&address.outbox)?;
+    let live = app.operable(&address.outbox)?;
     if form.copy {
         return Ok(Command::new(&live, "stop-waiting").reason(&form.reason).argument(&address.id).into_response());
     }

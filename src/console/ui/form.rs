@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::layout::empty;
 use crate::console::access::User;
-use crate::console::failure::READ_ONLY;
+use crate::console::failure::{NEEDS_OPERATOR, READ_ONLY};
 
 pub(crate) fn input(label: &str, name: &str, value: &str) -> Markup {
     html! { label { span { (label) } input name=(name) value=(value) autocomplete="off" autocapitalize="off"; } }
@@ -51,5 +51,5 @@ pub(crate) fn read_only(user: &User) -> Markup {
 
 /// Stands where a responder is not offered a form.
 pub(crate) fn needs_operator() -> Markup {
-    empty("The console's database role can retry and hold. Payloads and other actions need the operator role.")
+    empty(NEEDS_OPERATOR)
 }

@@ -52,7 +52,12 @@ impl Page {
         Self::new("", title, html! { h1 { (title) } (notice(Tone::Bad, &prose(&failure.text))) })
     }
 
-    pub(crate) fn render(&self, user: Option<&User>) -> Markup {
+    /// `user` comes with their roles.
+    pub(crate) fn render(&self, user: Option<(&User, String)>) -> Markup {
+        let to = if user.is_some() { link::to } else { link::public };
+        // The script remembers it, so that a link from outside finds the cookie.
+        let session_path = Some(to("")).filter(|path| *path != link::public(""));
+
         html! {
             (DOCTYPE)
             html lang="en" {
@@ -62,15 +67,15 @@ impl Page {
                     // Overrides a proxy's `no-referrer`, under which forms would send `Origin: null`.
                     meta name="referrer" content="same-origin";
                     title { (self.title) " · outbox" }
-                    link rel="icon" href=(link::to("/icon.svg"));
-                    link rel="stylesheet" href=(link::to("/console.css"));
-                    script src=(link::to("/console.js")) defer {}
+                    link rel="icon" href=(to("/icon.svg"));
+                    link rel="stylesheet" href=(to("/console.css"));
+                    script src=(to("/console.js")) defer {}
                 }
-                body data-refresh=[self.refresh] {
+                body data-refresh=[self.refresh] data-session-path=[session_path] {
                     header.top {
                         a.skip href="#main" { "Skip to content" }
-                        a.brand href=(link::to("/")) { img src=(link::to("/icon.svg")) alt="" width="22" height="22"; "outbox" }
-                        @if let Some(user) = user { (self.navigation(user)) }
+                        a.brand href=(to("/")) { img src=(to("/icon.svg")) alt="" width="22" height="22"; "outbox" }
+                        @if let Some((user, roles)) = &user { (self.navigation(user, roles)) }
                     }
                     main #main tabindex="-1" {
                         div #outdated role="status" {}
@@ -86,7 +91,7 @@ impl Page {
         }
     }
 
-    fn navigation(&self, user: &User) -> Markup {
+    fn navigation(&self, user: &User, roles: &str) -> Markup {
         html! {
             nav aria-label="Sections" {
                 @for (path, label) in SECTIONS {
@@ -97,7 +102,7 @@ impl Page {
                 input #search type="search" name="q" required autocomplete="off" autocapitalize="off"
                     aria-label="Search by aggregate id or message id" placeholder="Aggregate or message id" aria-keyshortcuts="/";
             }
-            span.user { (name(&user.name)) " " span.muted { @if user.is_operator { "operator" } @else { "viewer" } } }
+            span.user { (name(&user.name)) " " span.muted { (roles) } }
         }
     }
 }

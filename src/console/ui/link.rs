@@ -9,10 +9,18 @@ use crate::message::MessageId;
 
 /// Global, because a process serves one console and nearly every template has a link.
 static PREFIX: OnceLock<String> = OnceLock::new();
+static PUBLIC_PREFIX: OnceLock<String> = OnceLock::new();
 
-/// Puts every address under this path, which is empty or like `/outbox`.
-pub(crate) fn set_prefix(prefix: &str) {
+/// Puts every address under `prefix`, or for a visitor who is not signed in under `public_prefix`. Each is empty or
+/// like `/outbox`.
+pub(crate) fn set_prefixes(prefix: &str, public_prefix: &str) {
     PREFIX.get_or_init(|| prefix.to_owned());
+    PUBLIC_PREFIX.get_or_init(|| public_prefix.to_owned());
+}
+
+/// Like [`to`], for a page that anyone can get, and which must not reveal the path of the cookie.
+pub(crate) fn public(path: &str) -> String {
+    format!("{}{path}", PUBLIC_PREFIX.get().map_or("", String::as_str))
 }
 
 /// The address of a route or an asset. Every link, form and redirect must use this or [`href`].

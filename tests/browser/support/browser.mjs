@@ -66,6 +66,16 @@ export async function see(page, text) {
 }
 
 /**
+ * Follows a link from outside, such as an alert's, in a browser that is signed in.
+ * @param {Page} page
+ * @param {string} url
+ */
+export async function visit(page, url) {
+  await page.goto(url, { waitUntil: 'commit' })
+  await page.waitForURL(/\/session-/)
+}
+
+/**
  * Does something that leads to another page, and waits for that page's script.
  * @param {Page} page
  * @param {() => Promise<unknown>} action

@@ -1,5 +1,5 @@
 // Visits every page and state, for the accessibility tests and the pictures.
-import { confirm, edit, follow, navigate, plan, reach, search, see, submit } from './browser.mjs'
+import { confirm, edit, follow, navigate, plan, reach, search, see, submit, visit } from './browser.mjs'
 
 /** At one message per second, an action on fewer gates may end before it has been looked at. */
 const GATES_TO_STOP = 40
@@ -11,8 +11,8 @@ const GATES_TO_STOP = 40
  * @param {number} headerGates The shop's gates. Unless it is 0, order-42 must be blocked in billing.
  */
 export async function* tour(page, { link, origin }, headerGates) {
-  const open = (/** @type {string} */ path) => page.goto(origin + path)
-  await open('/')
+  const open = (/** @type {string} */ path) => visit(page, origin + path)
+  await page.goto(origin)
   await see(page, 'Sign in')
   yield 'sign-in'
   await page.getByLabel('Link or token').fill(link)
@@ -39,7 +39,7 @@ export async function* tour(page, { link, origin }, headerGates) {
     yield* replacement(page)
     yield* bulk(page, origin, headerGates)
     await search(page, 'order-42')
-    await page.locator('form[action^="/hold"]').first().getByLabel('Reason').fill('The customer disputes the amount')
+    await page.locator('form[action*="/hold?"]').first().getByLabel('Reason').fill('The customer disputes the amount')
     await submit(page, 'Hold in billing')
     await page.locator('summary', { hasText: 'Resend' }).click()
     yield 'aggregate-held'
@@ -76,7 +76,7 @@ async function* replacement(page) {
  */
 async function* bulk(page, origin, gates) {
   const openCause = async (/** @type {RegExp} */ cause) => {
-    await page.goto(`${origin}/causes`)
+    await visit(page, `${origin}/causes`)
     await follow(page, cause)
   }
   await openCause(/header name/)
