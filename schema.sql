@@ -4476,6 +4476,35 @@ BEGIN
 END
 $function$;
 
+--- function outbox_protect_gate()
+CREATE OR REPLACE FUNCTION outbox_protect_gate()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    -- Only a message that was never claimed still has the kinds of its arrival. Up to schema 42, those had no code.
+    stored_kinds CONSTANT text :=
+        CASE WHEN OLD.lease_version = 0 THEN coalesce(OLD.error_code, OLD.last_error) END;
+    effect CONSTANT text := (SELECT e.effect FROM outbox_effects(ARRAY[OLD.id]) AS e);
+    kind CONSTANT text := coalesce(
+        (SELECT 'MissingPredecessor' FROM outbox_wait AS w
+         WHERE w.aggregate_id = OLD.aggregate_id AND w.message_id = OLD.id),
+        (SELECT 'KeyExpired' FROM outbox_call AS c WHERE c.message_id = OLD.id AND c.is_key_expired),
+        substring(stored_kinds FROM 'MissingPredecessor|ChangedReplay|ConflictingId|PossibleDuplicate|LateArrival'),
+        CASE WHEN effect = 'refused' THEN 'RefusedButRecorded'
+             WHEN effect = 'unapplied' THEN 'NotApplied'
+             WHEN OLD.last_error LIKE 'TransactionEnded:%' THEN 'TransactionEnded' END);
+BEGIN
+    IF kind IS NOT NULL THEN
+        RAISE EXCEPTION 'message % is a % gate, which only the operator role can resolve', OLD.id, kind
+            USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    RETURN NULL;
+END
+$function$;
+
 --- function outbox_purge_records(interval, bigint)
 CREATE OR REPLACE FUNCTION outbox_purge_records(retention interval, batch_size bigint)
  RETURNS boolean
@@ -7297,6 +7326,11 @@ CREATE OR REPLACE TRIGGER outbox_other_server BEFORE INSERT ON outbox
     FOR EACH STATEMENT WHEN (outbox_is_other_server('outbox_server'::regclass, 'outbox'::regclass))
     EXECUTE FUNCTION outbox_other_server();
 
+--- trigger outbox_protect_gate on outbox
+CREATE OR REPLACE TRIGGER outbox_protect_gate AFTER UPDATE OF status ON outbox
+    FOR EACH ROW WHEN (old.status = 'dead'::text AND new.status <> 'dead'::text AND NOT has_column_privilege('outbox'::regclass::oid, 'skip_reason'::text, 'UPDATE'::text))
+    EXECUTE FUNCTION outbox_protect_gate();
+
 --- trigger outbox_record_cause on outbox
 CREATE OR REPLACE TRIGGER outbox_record_cause BEFORE INSERT ON outbox
     FOR EACH ROW WHEN (current_setting('outbox.cause'::text, true) <> ''::text)
@@ -7731,6 +7765,9 @@ REVOKE EXECUTE ON FUNCTION outbox_place(text, integer) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_place_next()
 REVOKE EXECUTE ON FUNCTION outbox_place_next() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_protect_gate()
+REVOKE EXECUTE ON FUNCTION outbox_protect_gate() FROM PUBLIC;
 
 --- grant SELECT on outbox_purge_bound
 GRANT SELECT ON outbox_purge_bound TO PUBLIC;

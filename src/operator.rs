@@ -37,6 +37,8 @@ mod view;
 mod wait;
 
 pub(crate) use hold::{has_messages, holds, holds_from, stored_aggregates};
+#[cfg(feature = "console")]
+pub(crate) use obstacle::may_have_arrived;
 pub(crate) use recover::recover;
 pub(crate) use resolution::{can_skip, replaced_contents};
 
@@ -47,6 +49,7 @@ pub use erase::{EraseTarget, Erased, Erasure};
 pub use error::OperatorError;
 pub use hold::target::HoldTarget;
 pub use obstacle::{Obstacle, Risk};
+pub use overrides::OverridableGate;
 pub use reorder::{Moved, OrderObstacle, OrderRefused, Reordered};
 pub use single::{Applied, Preview};
 pub use view::{Viewed, view};

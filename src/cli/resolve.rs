@@ -85,9 +85,9 @@ async fn one(
 
     match reordering_warning(reordered.as_slice()).filter(|_| !bulk.yes) {
         Some(warning) => {
-            confirm(&with_warnings(&format!("message {id} is late. {warning}"), &[], &overrides), 1, verb)?;
+            confirm(&with_warnings(&format!("message {id} is late. {warning}"), &overrides), 1, verb)?;
         }
-        None => warn_of(&overrides),
+        None => warn_of(action.resolution(), &overrides),
     }
     apply(action, store, id, &overrides, wait, output).await
 }
@@ -122,8 +122,8 @@ async fn apply(
         return write(output, document, text, &Caveats { obstacle, risk }, overrides, &others);
     };
 
-    // The wait shows what an obstacle or another rejection comes to, but not what a consumer drops.
-    let caveats = Caveats { obstacle: None, risk: risk.filter(|risk| *risk != Risk::RejectedAgain) };
+    // The wait shows what an obstacle or another rejection comes to.
+    let caveats = Caveats { obstacle: None, risk: None };
 
     let waited = wait_until_sent(store, copy.unwrap_or(id), timeout).await;
 
@@ -135,9 +135,10 @@ async fn apply(
     waited?.sent.map_err(|cause| anyhow!("{done}, but {cause}"))
 }
 
-/// Says what an action can do before it happens, where nobody is asked to confirm it.
-fn warn_of(overrides: &[Override]) {
-    for it in overrides {
+/// Says what a skip can lose before it happens, where nobody is asked to confirm it. Any other action has named
+/// the risk in an option.
+fn warn_of(resolution: Answer<'_>, overrides: &[Override]) {
+    for it in overrides.iter().filter(|_| resolution == Answer::Skip) {
         tracing::warn!(warning = override_warning(it), "this action overrides a promise");
     }
 }
@@ -182,9 +183,6 @@ fn write(
 
     if !warnings.is_empty() {
         document["warnings"] = json!(warnings);
-    }
-    if *risk == Some(Risk::Deduplicated) {
-        document["may_have_arrived"] = json!([document["id"]]);
     }
 
     if !moved.is_empty() {
@@ -308,22 +306,17 @@ async fn carry_out(
     let accepted = plan.accepted().len();
     let matched = accepted + rejected.len();
 
-    let mut may_have_arrived = plan.may_have_arrived().to_vec();
     let mut overrides = plan.overrides().to_vec();
 
     let Progress { resolved, changed, delivered, reordered, late } = if bulk.dry_run || accepted == 0 {
         Progress { resolved: plan.accepted().collect(), reordered: plan.reordered().to_vec(), ..Progress::default() }
     } else {
         if bulk.yes {
-            warn_of(&overrides);
+            warn_of(resolution, &overrides);
         } else {
             let left_out = text::other_versions(&other_versions).map(|note| format!("; {note}")).unwrap_or_default();
             let order = reordering_warning(plan.reordered()).map(|warning| format!(". {warning}")).unwrap_or_default();
-            confirm(
-                &with_warnings(&format!("{question}{left_out}{order}"), &may_have_arrived, &overrides),
-                accepted,
-                verb,
-            )?;
+            confirm(&with_warnings(&format!("{question}{left_out}{order}"), &overrides), accepted, verb)?;
         }
         execute_plan(plan, store, bulk.rate, verb).await?
     };
@@ -333,7 +326,6 @@ async fn carry_out(
     // That is what a retry is for. But the operator who skips or replaces must learn of it.
     let delivered_meanwhile = if resolution == Answer::Retry { delivered.len() } else { 0 };
     let resolved_ids: HashSet<_> = resolved.iter().collect();
-    may_have_arrived.retain(|id| resolved_ids.contains(id));
     overrides.retain_mut(|it| {
         it.ids.retain(|id| resolved_ids.contains(id));
         !it.ids.is_empty()
@@ -343,7 +335,6 @@ async fn carry_out(
         matched,
         resolved,
         reordered,
-        may_have_arrived,
         overrides: overrides.iter().map(Overridden::of).collect(),
         warnings: overrides.iter().map(override_warning).collect(),
         changed,
@@ -363,9 +354,8 @@ async fn carry_out(
 }
 
 /// The question of a confirmation, followed by all that the action can do wrong.
-fn with_warnings(question: &str, may_have_arrived: &[MessageId], overrides: &[Override]) -> String {
-    let risk = deduplicated(may_have_arrived).map(|risk| format!("; {risk}")).unwrap_or_default();
-    let mut sentences = vec![format!("{question}{risk}")];
+fn with_warnings(question: &str, overrides: &[Override]) -> String {
+    let mut sentences = vec![question.to_owned()];
     sentences.extend(overrides.iter().map(|it| override_warning(it).trim_end_matches('.').to_owned()));
     sentences.join(". ")
 }
@@ -409,10 +399,7 @@ pub(crate) struct Report {
     /// The aggregates whose late messages took their places, or would.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     reordered: Vec<Reordered>,
-    /// The resolved messages whose new contents a consumer may drop as a duplicate.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) may_have_arrived: Vec<MessageId>,
-    /// Those of them that are gates which guard a promise.
+    /// The resolved messages that are gates which guard a promise.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     overrides: Vec<Overridden>,
     /// What the action can do to those gates, for each kind.
@@ -423,7 +410,7 @@ pub(crate) struct Report {
     /// Failing when they were selected, and sent since.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) delivered: Vec<MessageId>,
-    /// Would be invalid, or sent out of order.
+    /// Would be invalid, sent out of order, dropped as a duplicate or applied twice.
     #[serde(rename = "refused")]
     pub(crate) rejected: Vec<Rejection>,
     /// Versions of the event type that would have matched too.
@@ -480,7 +467,6 @@ impl Report {
         )];
 
         lines.extend(reordered_lines(&self.reordered, self.dry_run));
-        lines.extend(deduplicated(&self.may_have_arrived));
         lines.extend(text::other_versions(&self.other_versions));
 
         if !self.changed.is_empty() {
@@ -505,9 +491,4 @@ impl Report {
 
         lines.join("\n")
     }
-}
-
-/// The warning for these replacements, if there are any.
-fn deduplicated(ids: &[MessageId]) -> Option<String> {
-    (!ids.is_empty()).then(|| format!("{}{} {}", messages(ids.len() as u64), listed(ids), Risk::MAY_HAVE_ARRIVED))
 }

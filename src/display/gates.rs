@@ -4,8 +4,8 @@ use super::text::{self, messages, one_line, shortened};
 use crate::inspect::gate_kinds::{KindCount, KindCounts};
 use crate::message::MessageId;
 use crate::model::gate_kind::GateKind;
-use crate::operator::Reordered;
 use crate::operator::overrides::Override;
+use crate::operator::{OverridableGate, Reordered};
 
 /// Maximum entries of a list in text output; JSON has them all.
 pub(crate) const LISTED: usize = 10;
@@ -89,6 +89,8 @@ fn steps_to_decide(id: MessageId, kinds: &[GateKind], shows_payload: bool) -> St
         String::new()
     } else if kinds.contains(&GateKind::RefusedButRecorded) {
         format!(" or `outbox retry row:{id} --apply-again --reason=missing --dry-run`")
+    } else if let Some(gate) = kinds.iter().copied().find_map(OverridableGate::of) {
+        format!(" or `outbox retry row:{id} --override={} --reason=checked --dry-run`", gate.kind().code())
     } else {
         format!(" or `outbox retry row:{id} --dry-run`")
     };

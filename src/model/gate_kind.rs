@@ -31,8 +31,8 @@ pub(crate) struct Guidance {
     /// The kind's name in `error_code`, in JSON and in the manual.
     #[serde(rename = "kind")]
     pub(crate) code: &'static str,
-    /// The gate keeps P10 or P11, so any action on it overrides that promise. The suggested step is
-    /// then to look at the message, and an action warns before it takes effect.
+    /// The gate keeps P10, P11 or P14, so any action on it overrides that promise. The suggested step is then to
+    /// look at the message. A retry or replacement needs an option, and `outbox_protect_gate` denies it to a responder.
     pub(crate) guards_promise: bool,
     pub(crate) meaning: &'static str,
     pub(crate) check: &'static str,
@@ -75,8 +75,10 @@ const CHANGED_REPLAY: Guidance = Guidance {
               already has the first version.",
     check: "Compare the two versions, and see whether the first was applied or skipped. If it was applied and the \
             new one should stand, reverse the first in your data before you admit the new one.",
-    retry: "A retry applies the message in addition to its first version, so the effect can be booked twice.",
-    replace: "A replacement is applied in addition to the first version, so the effect can be booked twice.",
+    retry: "A retry needs `--override ChangedReplay`. It applies the message in addition to its first version, so \
+            the effect can be booked twice.",
+    replace: "A replacement needs `--override ChangedReplay`. It is applied in addition to the first version, so \
+              the effect can be booked twice.",
     skip: "A skip lets the first version stand, so the producer's data differs from yours until you correct it. \
            If the first version was skipped too, the effect is lost.",
 };
@@ -89,8 +91,10 @@ const CONFLICTING_ID: Guidance = Guidance {
               one id for both.",
     check: "Compare the message with the one that its error names, and decide whether they are two events or \
             two versions of one.",
-    retry: "A retry applies the message in addition to the other one, so one event can be booked twice.",
-    replace: "A replacement is applied in addition to the other message, so one event can be booked twice.",
+    retry: "A retry needs `--override ConflictingId`. It applies the message in addition to the other one, so \
+            one event can be booked twice.",
+    replace: "A replacement needs `--override ConflictingId`. It is applied in addition to the other message, so \
+              one event can be booked twice.",
     skip: "A skip never applies the message, so its effect is lost if it is a separate event.",
 };
 
@@ -100,8 +104,10 @@ const POSSIBLE_DUPLICATE: Guidance = Guidance {
     meaning: "The message may have been applied before. It resembles one that the inbox has, or it is older than \
               the inbox's records.",
     check: "Look in your data for the message's effect. If its error names another message, compare the two.",
-    retry: "A retry applies the message, so its effect is booked twice if it is a duplicate.",
-    replace: "A replacement is applied, so the effect is booked twice if the message is a duplicate.",
+    retry: "A retry needs `--override PossibleDuplicate`. It applies the message, so its effect is booked twice if \
+            it is a duplicate.",
+    replace: "A replacement needs `--override PossibleDuplicate`. It is applied, so the effect is booked twice if \
+              the message is a duplicate.",
     skip: "A skip never applies the message, so its effect is lost if it is no duplicate.",
 };
 
@@ -136,8 +142,10 @@ const NOT_APPLIED: Guidance = Guidance {
               effect that the inbox cannot see.",
     check: "Look in your data for the message's effect and for repeats of it. Check the handler's URL, and that \
             it commits `outbox_apply` for every event type.",
-    retry: "A retry calls the handler again, which repeats any effect that it wrote without a record.",
-    replace: "A replacement calls the handler again, which repeats any effect that it wrote without a record.",
+    retry: "A retry needs `--override NotApplied`. It calls the handler again, which repeats any effect that it \
+            wrote without a record.",
+    replace: "A replacement needs `--override NotApplied`. It calls the handler again, which repeats any effect that \
+              it wrote without a record.",
     skip: "A skip applies nothing, so the effect is lost if it is missing.",
 };
 
@@ -148,8 +156,10 @@ const TRANSACTION_ENDED: Guidance = Guidance {
               gone, and some of its later writes may have committed without a record.",
     check: "Look in your data for each of the function's writes and messages. Remove its `ROLLBACK`, and never \
             cancel `tx.begin()`, as a timeout around it does.",
-    retry: "A retry calls the function again, which repeats any write that has committed.",
-    replace: "A replacement calls the function again, which repeats any write that has committed.",
+    retry: "A retry needs `--override TransactionEnded`. It calls the function again, which repeats any write \
+            that has committed.",
+    replace: "A replacement needs `--override TransactionEnded`. It calls the function again, which repeats any \
+              write that has committed.",
     skip: "A skip applies nothing, so any write that is missing is lost.",
 };
 
@@ -203,7 +213,7 @@ const FAILED: Guidance = Guidance {
     meaning: "The message was rejected, or has run out of attempts.",
     check: "Read its error, and fix the cause. After a timeout or an expired lease, it may have arrived.",
     retry: "A retry sends the message again, with its attempts reset.",
-    replace: "A replacement is sent under the same id, so it has no effect where the original was applied.",
+    replace: "A replacement is sent under the same id, so it needs `--not-delivered` if the original may have arrived.",
     skip: NEVER_DELIVERED,
 };
 

@@ -8,11 +8,13 @@ use sqlx::PgConnection;
 use super::calls::{self, CallDecision};
 use super::error::OperatorError;
 use super::obstacle::{Risk, may_have_arrived};
+use super::overrides::{OverridableGate, consequence};
 use super::repair::{Repair, Repaired};
 use super::resolution::{Answer, AnswerError, NewContents};
 use super::{repair, resolution};
 use crate::inbox;
 use crate::inbox::effects::{Contradiction, Effect};
+use crate::inspect::gate_kinds::GateKinds;
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
 use crate::store::{Store, StoreError, failed};
@@ -22,6 +24,11 @@ use crate::validation::{json, text_body_size};
 pub(super) const RECORDED: &str = "its handler committed outbox_apply and then failed, so it would now be dropped as a \
                                    duplicate: check your data, then add --apply-again if the effect is missing, or \
                                    skip it if the effect is there";
+
+/// Why a message that may have been delivered is not replaced.
+pub(super) const MAY_HAVE_ARRIVED: &str = "it may have arrived before, and its consumer would then drop the new \
+    contents as a duplicate. Skip it, and enqueue them as a new message. Or add --not-delivered, if you have checked \
+    that no consumer and no queue has it";
 
 /// A retry, replacement or skip, with the operator's name and reason for the audit log.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +40,9 @@ pub struct Action<'a> {
     pub(super) seen: Option<Seen<'a>>,
     pub(super) applies_again: bool,
     pub(super) allows_out_of_order: bool,
+    /// Whether it names each kind.
+    overridden: [bool; OverridableGate::ALL.len()],
+    is_confirmed_undelivered: bool,
     pub(super) call_decision: Option<CallDecision<'a>>,
 }
 
@@ -59,6 +69,8 @@ impl<'a> Action<'a> {
             seen: None,
             applies_again: false,
             allows_out_of_order: false,
+            overridden: [false; OverridableGate::ALL.len()],
+            is_confirmed_undelivered: false,
             call_decision: None,
         }
     }
@@ -70,6 +82,9 @@ impl<'a> Action<'a> {
     }
 
     /// Retries a blocked message with new contents, and keeps the old ones.
+    ///
+    /// The message keeps its id, so a consumer that has the original would drop it. The action therefore fails if the
+    /// original may have arrived, unless you [confirm that it has not](Self::confirming_not_delivered).
     ///
     /// # Errors
     /// The contents cannot be sent, or PostgreSQL would not store all of them.
@@ -115,8 +130,10 @@ impl<'a> Action<'a> {
             if payload.contains('\0') {
                 return invalid("payload", "contains NUL, which PostgreSQL cannot store: remove it");
             }
-            if !repair.is_text && serde_json::from_str::<serde::de::IgnoredAny>(payload).is_err() {
-                return invalid("payload", "is not JSON: correct it, or pass --text");
+            if !repair.is_text
+                && let Err(error) = serde_json::from_str::<serde::de::IgnoredAny>(payload)
+            {
+                return invalid("payload", &format!("is not JSON ({error}): correct it, or pass --text"));
             }
         }
 
@@ -166,6 +183,21 @@ impl<'a> Action<'a> {
         Self { allows_out_of_order: true, ..self }
     }
 
+    /// Lets a retry or replacement admit the gates of this kind, which needs the operator role. Look at your data
+    /// first: the effect can be applied twice. Call it once for each kind.
+    #[must_use]
+    pub const fn overriding(mut self, gate: OverridableGate) -> Self {
+        self.overridden[gate as usize] = true;
+        self
+    }
+
+    /// Lets a replacement take a message whose send was never confirmed or rejected, as after a timeout. Use it only
+    /// if no consumer and no queue has the original: otherwise the new contents are dropped as a duplicate.
+    #[must_use]
+    pub const fn confirming_not_delivered(self) -> Self {
+        Self { is_confirmed_undelivered: true, ..self }
+    }
+
     /// Says what becomes of the message's call to a provider. A `KeyExpired` gate needs that, and so does the
     /// replacement of a message whose call has succeeded. A skip ignores it.
     ///
@@ -188,21 +220,45 @@ impl<'a> Action<'a> {
         self.reason
     }
 
-    /// The risk of replacing or skipping this blocked message. `None` for a retry.
+    /// The risk of skipping this blocked message. `None` for any other action.
     pub(crate) async fn foreseen_risk(&self, store: &Store, id: MessageId) -> Result<Option<Risk>, StoreError> {
-        if self.resolution == Answer::Skip {
-            return Ok(calls::succeeded(store, &[id]).await?.first().map(|_| Risk::CallSucceeded));
+        if self.resolution != Answer::Skip {
+            return Ok(None);
         }
-        Ok(self.may_be_deduplicated(store, &[id]).await?.first().map(|_| Risk::Deduplicated))
+        Ok(calls::succeeded(store, &[id]).await?.first().map(|_| Risk::CallSucceeded))
     }
 
-    /// Those of these blocked messages whose new contents a consumer may drop, by ascending id.
+    /// Why this action must leave the message alone, if that is a gate of a kind which it does not name (P10, P11).
+    pub(super) fn unnamed_override(&self, kinds: &GateKinds, id: MessageId) -> Option<String> {
+        if self.resolution == Answer::Skip {
+            return None;
+        }
+
+        // To apply a message again is to say that its effect is missing, which settles `NotApplied` too.
+        let is_named = |gate: OverridableGate| {
+            self.overridden[gate as usize] || gate == OverridableGate::NotApplied && self.applies_again
+        };
+        let mut gates = kinds.all(id).iter().copied().filter_map(OverridableGate::of);
+        let kind = gates.find(|gate| !is_named(*gate))?.kind();
+
+        Some(format!(
+            "it is a {} gate. {} {}",
+            kind.code(),
+            consequence(kind, self.resolution),
+            kind.guidance().check.trim_end_matches('.')
+        ))
+    }
+
+    /// Those of these blocked messages that this action must leave alone, since a consumer may drop its new contents.
     pub(super) async fn may_be_deduplicated(
         &self,
         store: &Store,
         ids: &[MessageId],
     ) -> Result<Vec<MessageId>, StoreError> {
-        if self.resolution.new_contents().is_some() { may_have_arrived(store, ids).await } else { Ok(Vec::new()) }
+        if self.resolution.new_contents().is_none() || self.is_confirmed_undelivered {
+            return Ok(Vec::new());
+        }
+        may_have_arrived(store, ids).await
     }
 
     /// Writes the plain resolution, and returns the messages that took it.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::action::{Action, RECORDED};
+use super::action::{Action, MAY_HAVE_ARRIVED, RECORDED};
 use super::calls::{self, CallDecision};
 use super::error::{OperatorError, WAITING};
 use super::late::{InOrder, Order};
@@ -50,7 +50,6 @@ pub struct Plan<'a> {
     reordered: Vec<Reordered>,
     late: Vec<OrderRefused>,
     needs_repair: HashSet<MessageId>,
-    may_have_arrived: Vec<MessageId>,
     overrides: Vec<Override>,
     warning: Option<String>,
 }
@@ -151,7 +150,6 @@ impl<'a> Plan<'a> {
             reordered: Vec::new(),
             late: Vec::new(),
             needs_repair: HashSet::new(),
-            may_have_arrived: Vec::new(),
             overrides: Vec::new(),
             warning: None,
         }
@@ -238,6 +236,12 @@ impl<'a> Plan<'a> {
         let undecided = undecided.into_iter().filter(|(id, _)| rejected_ids.insert(*id));
         unsendable.extend(undecided.map(|(id, reason)| (id, reason.to_owned())));
 
+        let unnamed = ids.iter().filter_map(|id| Some((*id, action.unnamed_override(&kinds, *id)?)));
+        unsendable.extend(unnamed.filter(|(id, _)| rejected_ids.insert(*id)));
+
+        let arrived = action.may_be_deduplicated(store, &ids).await?.into_iter().filter(|id| rejected_ids.insert(*id));
+        unsendable.extend(arrived.map(|id| (id, MAY_HAVE_ARRIVED.to_owned())));
+
         let needs_repair = action.needs_repair(store, &deaths).await?;
         if !action.applies_again {
             let recorded = action.inapplicable(store, &ids).await?.into_iter().filter(|it| rejected_ids.insert(it.id));
@@ -261,7 +265,6 @@ impl<'a> Plan<'a> {
 
         let ids: Vec<_> = plan.accepted().collect();
         let in_order: HashSet<_> = plan.split().0.iter().flatten().map(|death| death.id).collect();
-        plan.may_have_arrived = action.may_be_deduplicated(store, &ids).await?;
         plan.overrides = overrides(store, action.resolution(), &ids, |id| in_order.contains(&id)).await?;
         if action.resolution() == Answer::Skip {
             plan.warning = skipped_calls_warning(&calls::succeeded(store, &ids).await?);
@@ -324,20 +327,14 @@ impl<'a> Plan<'a> {
         &self.overrides
     }
 
-    /// The messages to replace that have [`Risk::Deduplicated`], by ascending id.
-    #[must_use]
-    pub fn may_have_arrived(&self) -> &[MessageId] {
-        &self.may_have_arrived
-    }
-
     /// Matching messages that are excluded because they would be sent out of order.
     #[must_use]
     pub fn rejected(&self) -> &[Overtaken] {
         &self.rejected
     }
 
-    /// Matching messages that are excluded because they would still be invalid, be dropped as
-    /// duplicates, or overtake a missing predecessor, with the reasons.
+    /// Matching messages that are excluded because they would still be invalid, could be dropped as duplicates or be
+    /// applied twice, or would overtake a missing predecessor, with the reasons.
     #[must_use]
     pub fn unsendable(&self) -> &[(MessageId, String)] {
         &self.unsendable

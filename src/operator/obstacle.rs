@@ -5,8 +5,9 @@ use std::fmt;
 
 use crate::inspect::audit::Answered;
 use crate::inspect::blocked;
-use crate::inspect::show::{Head, HeldBy};
+use crate::inspect::show::{Head, HeldBy, Row};
 use crate::message::{MessageId, Status};
+use crate::model::outcome::without_verdict;
 use crate::publisher::rejection::Rejection;
 use crate::store::{Store, StoreError};
 use crate::{inbox, inspect, registry};
@@ -16,6 +17,9 @@ const GATED_AT_ENQUEUE: [&str; 2] = ["InvalidContent:", "InvalidTime:"];
 
 /// The error of an older dispatcher for a text body, which it did not send.
 const TEXT_BODY_UNKNOWN: &str = r#"PreflightRejected: header name "outbox:body""#;
+
+/// How the error of `reap.sql` starts.
+const LEASE_EXPIRED: &str = "lease expired";
 
 /// Messages per statement.
 const PAGE: usize = 1_000;
@@ -82,17 +86,11 @@ impl fmt::Display for Obstacle {
 pub enum Risk {
     /// A retry sends the same contents that the destination rejected.
     RejectedAgain,
-    /// A replacement keeps the message id, so it is deduplicated if the original was delivered.
-    Deduplicated,
     /// A skip never runs the second step, although the provider has executed the call.
     CallSucceeded,
 }
 
 impl Risk {
-    /// [`Deduplicated`](Self::Deduplicated), as a sentence without its subject.
-    pub(crate) const MAY_HAVE_ARRIVED: &str = "may have arrived before, in which case the new contents are dropped as \
-        a duplicate: check the consumer, and enqueue them as a new message if they are missing";
-
     /// [`CallSucceeded`](Self::CallSucceeded), for any number of messages.
     pub(crate) const CALL_SUCCEEDED: &str = "the call to the provider has succeeded, and a skip leaves it out of your \
         data: record or reverse it yourself. `outbox show ID --payload` prints its result";
@@ -103,8 +101,8 @@ impl Risk {
     }
 }
 
-/// Those of these blocked messages whose replacement has [`Risk::Deduplicated`], by ascending id. Call it
-/// before replacing them: it judges their current failure, and those that operators have resolved.
+/// Those of these blocked messages whose replacement a consumer may drop as a duplicate, by ascending id. It
+/// judges their current failure, and those that operators have resolved.
 pub(crate) async fn may_have_arrived(store: &Store, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
     // `outbox_apply` raises an error instead of dropping a replacement.
     if inbox::is_inbox(store).await? {
@@ -117,13 +115,19 @@ pub(crate) async fn may_have_arrived(store: &Store, ids: &[MessageId]) -> Result
         for row in inspect::rows(store, ids).await? {
             recorded.extend(required_types.contains(&row.aggregate_type).then_some(row.id));
             let failure = Failure::of(row.status == Status::Pending, row.attempts > 0, row.last_error.as_deref());
-            found.extend((failure == Some(Failure::Unconfirmed)).then_some(row.id));
+            found.extend((failure == Some(Failure::Unconfirmed) && !is_only_try_refused(&row)).then_some(row.id));
         }
         let entries = inspect::resolutions(store, ids).await?;
         let unconfirmed = entries.iter().filter(|entry| Failure::before(entry) == Some(Failure::Unconfirmed));
         found.extend(unconfirmed.filter_map(|entry| entry.name.parse::<MessageId>().ok()));
     }
     Ok(found.difference(&recorded).copied().collect())
+}
+
+/// Whether it was claimed once, and its destination refused it for good, as a webhook does with status 422.
+fn is_only_try_refused(row: &Row) -> bool {
+    let is_refusal = |error: &str| without_verdict(error) == error && !error.starts_with(LEASE_EXPIRED);
+    row.status == Status::Dead && row.lease_version == 1 && row.last_error.as_deref().is_some_and(is_refusal)
 }
 
 /// How an attempt to send a message ended.
@@ -165,7 +169,6 @@ impl fmt::Display for Risk {
                  correct them with `outbox replace`",
             ),
             Self::CallSucceeded => f.write_str(Self::CALL_SUCCEEDED),
-            Self::Deduplicated => write!(f, "it {}", Self::MAY_HAVE_ARRIVED),
         }
     }
 }

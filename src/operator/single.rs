@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::action::{Action, RECORDED, Seen};
+use super::action::{Action, MAY_HAVE_ARRIVED, RECORDED, Seen};
 use super::calls;
 use super::error::OperatorError;
 use super::late::InOrder;
@@ -101,8 +101,8 @@ impl Action<'_> {
     /// accepts only the first three. A skip also accepts a done message whose response and record disagree.
     ///
     /// # Errors
-    /// The message is unknown, has another status, would be invalid or out of order, waits for
-    /// a predecessor, or was resolved concurrently; or the database failed.
+    /// The message is unknown, has another status, would be invalid or out of order, waits for a predecessor, needs
+    /// a decision that the action does not state, or was resolved concurrently; or the database failed.
     pub async fn apply(&self, store: &Store, id: MessageId) -> Result<Applied, OperatorError> {
         let started = Instant::now();
         let deadline = started + FLIGHT_TIMEOUT;
@@ -231,7 +231,18 @@ impl Action<'_> {
             Some(Seen::Version(seen, lease_version)) => (seen, lease_version) == (status, death.lease_version),
             Some(Seen::Cause(key)) => blocked::of(store, id).await?.is_some_and(|head| head.cause.is(key)),
         };
-        if is_as_seen { Ok((death, status)) } else { Err(AnswerError::Changed(id).into()) }
+        if !is_as_seen {
+            return Err(AnswerError::Changed(id).into());
+        }
+
+        // These are read after the lease version, so that the write's fence covers them.
+        if let Some(reason) = self.unnamed_override(&inspect::gate_kinds(store, &[id]).await?, id) {
+            return Err(OperatorError::Unsendable { id, reason });
+        }
+        if !self.may_be_deduplicated(store, &[id]).await?.is_empty() {
+            return Err(OperatorError::Unsendable { id, reason: MAY_HAVE_ARRIVED.to_owned() });
+        }
+        Ok((death, status))
     }
 
     /// Returns the messages that moved, or `None` if the plain resolution applies instead.

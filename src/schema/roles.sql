@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 57 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 58 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -177,7 +177,7 @@ BEGIN
                 'to create it as a member of outbox_reader, and run this again';
             RETURN;
     END;
-    IF (SELECT max(version) FROM outbox_migrations) <= 57 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 58 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_hold, outbox_replaced FROM outbox_responder;
     END IF;
     GRANT UPDATE (status, available_at, attempts, parked, died_at) ON outbox TO outbox_responder;
@@ -224,10 +224,10 @@ REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_deb
     outbox_lock_consumer, outbox_may_precede, outbox_move_refusal, outbox_new_message_insert,
     outbox_note_answer, outbox_note_tries, outbox_note_watermark, outbox_other_server, outbox_owe,
     outbox_owe_lost, outbox_owed, outbox_own_identity, outbox_parse, outbox_percent_decode,
-    outbox_percent_encode, outbox_place, outbox_place_next, outbox_purge_records,
-    outbox_purge_resends, outbox_raise_horizon, outbox_raise_ids, outbox_read_watermark,
-    outbox_recall_sources, outbox_receive, outbox_receive_alias, outbox_receive_body,
-    outbox_receive_by_body, outbox_receive_by_id, outbox_receive_event,
+    outbox_percent_encode, outbox_place, outbox_place_next, outbox_protect_gate,
+    outbox_purge_records, outbox_purge_resends, outbox_raise_horizon, outbox_raise_ids,
+    outbox_read_watermark, outbox_recall_sources, outbox_receive, outbox_receive_alias,
+    outbox_receive_body, outbox_receive_by_body, outbox_receive_by_id, outbox_receive_event,
     outbox_receive_is_behind_move, outbox_receive_json, outbox_receive_kafka, outbox_receive_lock,
     outbox_receive_may_precede, outbox_receive_parse, outbox_receive_replay, outbox_receive_sources,
     outbox_receive_unhandled_event, outbox_receive_verdict, outbox_record_cause,

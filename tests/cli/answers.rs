@@ -118,7 +118,7 @@ async fn replace_reads_a_file_and_keeps_the_old_payload() {
     let told = [answer(&replace), answer(&replace), answer(&["show", "1"]), answer(&["show", "1", "--payload"])];
     filtered(|| {
         insta::assert_snapshot!(told.join("\n"), @r#"
-        message 1 is replaced, but it may have arrived before, in which case the new contents are dropped as a duplicate: check the consumer, and enqueue them as a new message if they are missing
+        message 1 is replaced: it is pending with its attempts reset; the previous contents are archived
         exit 0
         stderr: outbox: message 1 is pending, and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 1`
         exit 1
@@ -241,34 +241,13 @@ async fn replace_reads_headers_and_keeps_the_old_ones() {
 }
 
 #[tokio::test]
-async fn a_replacement_warns_of_a_duplicate_only_where_the_message_may_have_been_sent() {
+async fn the_retry_of_a_rejected_message_says_that_it_will_be_rejected_again() {
     let database = Database::new().await;
     let store = database.store().await;
-    let file = TempFile::new("{}");
-    let replace = |id: &str| {
-        let ran = Outbox::on(&database).run(&["replace", id, "--payload-file", file.path(), "--reason=x"]);
-        assert_eq!(ran.code, 0, "{ran}");
-        ran.stdout.contains("as a duplicate")
-    };
-    let mut warned = Vec::new();
-    for (id, error) in [
-        ("1", "SQS cannot take this message: payload holds '\\u{ffff}'"),
-        ("2", "SQS refused this message: InvalidMessageContents"),
-        ("3", "retries exhausted after 12 attempts: no reply"),
-        ("4", "lease expired after max attempts (worker crash?)"),
-    ] {
-        seed(&store, &[(id, "a")]).await;
-        die(&store, error).await;
-        warned.push(replace(id));
-    }
-    assert_eq!(warned, [false, false, true, true]);
-    // what it died of before counts as well
-    seed(&store, &[("5", "a")]).await;
+    seed(&store, &[("order-1", "a")]).await;
     die(&store, "SQS refused this message: InvalidMessageContents").await;
-    assert!(replace("4"));
-    // a retry says the same thing once more
-    insta::assert_snapshot!(Outbox::on(&database).run(&["retry", "5"]), @r"
-    message 5 is retried, but its contents were rejected, and will be again unless the destination has changed: correct them with `outbox replace`
+    insta::assert_snapshot!(Outbox::on(&database).run(&["retry", "1"]), @r"
+    message 1 is retried, but its contents were rejected, and will be again unless the destination has changed: correct them with `outbox replace`
     exit 0
     ");
 }
@@ -321,7 +300,7 @@ async fn an_answer_says_what_still_keeps_its_message_from_being_sent() {
         answer(&["skip", "1", "--reason", "x"]),
         answer(&["skip", "2", "--reason", "x"]),
         answer(&["hold", "order-2", "--reason", "look first", "--by", "ann"]),
-        answer(&["replace", "4", "--payload-file", file.path(), "--reason", "x", "--json"]),
+        answer(&["replace", "4", "--payload-file", file.path(), "--not-delivered", "--reason", "x", "--json"]),
         answer(&["show", "4"]).lines().find(|line| line.starts_with("held")).unwrap().to_owned(),
         answer(&["hold", "order-20", "--in-advance", "--reason", "x", "--by", "ann"]),
     ];
@@ -334,7 +313,7 @@ async fn an_answer_says_what_still_keeps_its_message_from_being_sent() {
     exit 0
     aggregate order-2 is held by ann: only messages already claimed will still be sent
     exit 0
-    {"id":4,"may_have_arrived":[4],"status":"pending","warnings":["its aggregate is held by ann: see `outbox holds`","it may have arrived before, in which case the new contents are dropped as a duplicate: check the consumer, and enqueue them as a new message if they are missing"]}
+    {"id":4,"status":"pending","warnings":["its aggregate is held by ann: see `outbox holds`"]}
     exit 0
     held           its aggregate, by ann: look first
     aggregate order-20 is held by ann; it has no unsent messages

@@ -235,7 +235,7 @@ async fn a_message_that_is_only_scheduled_or_waiting_is_not_resolved() {
 async fn replace_corrects_a_failing_head() {
     for options in ["--payload-file -", "--payload-file - --set-event-type Settled"] {
         let shop = Shop::failing().await;
-        shop.ok(&format!("replace 3 {options} --reason=x"));
+        shop.ok(&format!("replace 3 {options} --not-delivered --reason=x"));
         let claimed = shop.claim().await;
         assert_eq!(claimed.iter().map(|it| (it.id, it.payload.as_str())).collect::<Vec<_>>(), [(3, r#"{"total": 1}"#)]);
         assert_eq!(shop.ok("show 3")["history"][0]["before"]["status"], "pending");

@@ -115,7 +115,6 @@ async fn gates_are_replaced_by_aggregate() {
         ["replace", "--aggregate", "order-3", "--payload-file", file.path(), "--reason", "customer merged", "--yes"];
     insta::assert_snapshot!(run(&database, &args), @r"
     replaced: 1 message (3)
-    1 message (3) may have arrived before, in which case the new contents are dropped as a duplicate: check the consumer, and enqueue them as a new message if they are missing
     exit 0
     ");
     let claimed = internals::claim(&database.store().await, &request("w", 100)).await.unwrap().messages;
@@ -144,7 +143,6 @@ async fn a_dry_run_says_what_would_be_answered_and_changes_nothing() {
     would be skipped: 4 messages (1, 2, 3, 4)
     exit 0
     would be replaced, each by the same new payload: 2 messages (1, 2)
-    2 messages (1, 2) may have arrived before, in which case the new contents are dropped as a duplicate: check the consumer, and enqueue them as a new message if they are missing
     exit 0
     message 2 would be retried
     exit 0

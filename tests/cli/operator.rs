@@ -5,9 +5,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use ordered_outbox::Store;
-use ordered_outbox::operator::{
-    Action, Delay, HoldTarget, NotSent, Obstacle, OperatorError, Plan, Risk, wait_until_sent,
-};
+use ordered_outbox::operator::{Action, Delay, HoldTarget, NotSent, Obstacle, OperatorError, Plan, wait_until_sent};
 use ordered_outbox::store::{GateFilter, HoldKind, NewContents};
 use test_support::program::{die, publish_heads};
 use test_support::{Database, seed};
@@ -38,9 +36,14 @@ fn a_replacement_with_a_duplicate_key_is_rejected() {
 }
 
 #[tokio::test]
-async fn a_replacement_after_a_timeout_may_be_deduplicated() {
+async fn a_replacement_after_a_timeout_needs_a_confirmation() {
     let (_database, store) = two_gates().await;
-    assert_eq!(replace("{}").unwrap().apply(&store, 1).await.unwrap().risk, Some(Risk::Deduplicated));
+    RETRY.apply(&store, 1).await.unwrap();
+    die(&store, "retries exhausted after 12 attempts: timed out").await;
+
+    let action = replace("{}").unwrap();
+    assert!(matches!(action.apply(&store, 1).await, Err(OperatorError::Unsendable { id: 1, .. })));
+    action.confirming_not_delivered().apply(&store, 1).await.unwrap();
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Who may restore the order or end a wait. Their behaviour is tested in `tests/inbox`.
 
+use ordered_outbox::internals::gate_kinds;
 use test_support::Postgres;
 use test_support::program::Outbox;
 
@@ -82,5 +83,69 @@ async fn an_operator_can_end_a_wait() {
 async fn a_responder_cannot_end_a_wait() {
     let ran = with_a_wait().await.run("responder", &STOP_WAITING);
 
-    assert!(ran.code != 0 && ran.stderr.contains("permission denied"), "{ran}");
+    assert!(ran.code != 0 && ran.stderr.contains("needs the operator role"), "{ran}");
+}
+
+/// An inbox whose only message is a gate of this kind.
+async fn with_a_gate(kind: &str) -> Logins {
+    if kind == "MissingPredecessor" {
+        return with_a_wait().await;
+    }
+
+    let logins = with_an_inbox().await;
+    store(&logins, 1).await;
+    let failed = "lease_version = 1, last_error = 'HTTP 422; response: no'";
+    let (columns, record) = match kind {
+        "Failed" => (failed.to_owned(), ""),
+        "KeyExpired" => (
+            failed.to_owned(),
+            "INSERT INTO outbox_call SELECT id, now(), now(), 1, 1, true FROM outbox",
+        ),
+        "RefusedButRecorded" => (
+            failed.to_owned(),
+            "INSERT INTO outbox_applied (message_id, revision, aggregate_id, lease_version) SELECT id, 0, 'a', 1 FROM outbox;
+             INSERT INTO outbox_response SELECT id, 'refusal', 1 FROM outbox",
+        ),
+        "NotApplied" => (failed.to_owned(), "INSERT INTO outbox_response SELECT id, 'success' FROM outbox"),
+        "TransactionEnded" => (format!("lease_version = 1, last_error = '{kind}: it ended'"), ""),
+        _ => (format!("error_code = '{kind}', last_error = 'any text'"), ""),
+    };
+    let gate = format!("UPDATE outbox SET status = 'dead', died_at = now(), {columns}");
+    logins.execute(&format!("SET search_path = ledger; {gate}; {record}")).await;
+    logins
+}
+
+async fn reopen(logins: &Logins, role: &str) -> Result<(), String> {
+    let store = logins.store(role).await;
+    let reopening = sqlx::query("UPDATE ledger.outbox SET status = 'pending', died_at = NULL");
+    reopening.execute(store.pool()).await.map(drop).map_err(|error| error.to_string())
+}
+
+// P10, P11, P14
+#[tokio::test]
+async fn the_database_denies_a_responder_every_gate_that_keeps_a_promise() {
+    for entry in gate_kinds().into_iter().filter(|entry| entry["guards_promise"] == true) {
+        let kind = entry["kind"].as_str().unwrap();
+
+        let error = reopen(&with_a_gate(kind).await, "responder").await.expect_err(kind);
+
+        assert!(error.contains(&format!("is a {kind} gate, which only the operator role can resolve")), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn the_database_lets_a_responder_retry_any_other_gate() {
+    for kind in ["Failed", "EscapedContent"] {
+        assert_eq!(reopen(&with_a_gate(kind).await, "responder").await, Ok(()), "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn only_an_operator_can_override_a_gate() {
+    let logins = with_a_gate("ChangedReplay").await;
+    let retry = ["retry", "shop/1", "--override=ChangedReplay", "--reason=x", "--schema=ledger"];
+
+    let denied = logins.run("responder", &retry);
+    assert!(denied.code == 1 && denied.stderr.contains("only the operator role"), "{denied}");
+    assert_eq!(logins.run("operator", &retry).code, 0);
 }

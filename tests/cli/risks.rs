@@ -1,10 +1,11 @@
-//! Every form of `replace` warns that the original may have arrived.
+//! `replace` refuses a message whose original may have arrived, since its consumer would drop the new contents.
 
 use serde_json::json;
 use test_support::program::{Outbox, Ran, die};
-use test_support::{Database, kill, seed};
+use test_support::{Database, execute, kill, seed};
 
-const WARNING: &str = "may have arrived before";
+const REFUSAL: &str = "Skip it, and enqueue them as a new message";
+const TIMED_OUT: &str = "retries exhausted after 12 attempts: timed out";
 const REJECTED: &str = "SqsRejected: InvalidMessageContents";
 
 /// Message 1 has timed out, and message 2 was rejected.
@@ -12,7 +13,7 @@ async fn two_gates() -> Database {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("order-1", "Paid"), ("order-2", "Paid")]).await;
-    kill(&store, |message| if message.id == 1 { "timed out" } else { REJECTED }.to_owned()).await;
+    kill(&store, |message| if message.id == 1 { TIMED_OUT } else { REJECTED }.to_owned()).await;
     database
 }
 
@@ -24,46 +25,63 @@ fn replace(database: &Database, options: &str) -> Ran {
     run(database, &format!("replace --payload-file - --reason x {options}"))
 }
 
-#[tokio::test]
-async fn a_hold_does_not_hide_the_warning() {
-    let database = two_gates().await;
-    run(&database, "hold order-1 --reason x");
-    let ran = replace(&database, "1");
-    assert!(ran.stdout.contains("is held") && ran.stdout.contains(WARNING), "{ran}");
+fn is_refused(ran: &Ran) -> bool {
+    ran.code == 1 && ran.to_string().contains(REFUSAL)
 }
 
 #[tokio::test]
-async fn json_has_the_warning() {
+async fn every_form_is_refused_before_it_changes_anything() {
     let database = two_gates().await;
-    let [timed_out, rejected] = ["1 --json", "2 --json"].map(|options| replace(&database, options).json());
-    assert!(timed_out["warnings"][0].as_str().unwrap().contains(WARNING));
-    assert_eq!((&timed_out["may_have_arrived"], rejected), (&json!([1]), json!({"id": 2, "status": "pending"})));
+
+    for options in ["1", "1 --dry-run", "1 --wait=10ms", "1 --set-event-type=Other", "--aggregate=order-1 --yes"] {
+        let ran = replace(&database, options);
+        assert!(is_refused(&ran), "{options}: {ran}");
+    }
+
+    assert_eq!(execute(&database.store().await, "SELECT FROM outbox_replaced").await, 0);
 }
 
 #[tokio::test]
-async fn a_preview_has_the_warning() {
-    let database = two_gates().await;
-    for options in ["1 --dry-run", "--event-type Paid --dry-run", "--event-type Paid"] {
-        assert!(replace(&database, options).to_string().contains(WARNING), "{options}");
+async fn an_operator_can_confirm_that_it_was_not_delivered() {
+    let ran = replace(&two_gates().await, "1 --not-delivered --json");
+
+    assert_eq!(ran.json(), json!({"id": 1, "status": "pending"}));
+}
+
+#[tokio::test]
+async fn a_bulk_replacement_leaves_it_out() {
+    let ran = replace(&two_gates().await, "--event-type Paid --yes --json");
+
+    let report: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
+    assert_eq!((ran.code, &report["answered"], &report["refused"][0]["id"]), (1, &json!([2]), &json!(1)));
+}
+
+#[tokio::test]
+async fn only_an_error_that_leaves_a_doubt_is_refused() {
+    for (error, expected) in [
+        ("SQS cannot take this message: payload holds '\\u{ffff}'", false),
+        ("SQS refused this message: InvalidMessageContents", false),
+        ("HTTP 422; response: no total", false),
+        ("retries exhausted after 1 attempts: no reply", true),
+        ("lease expired after max attempts (worker crash?)", true),
+    ] {
+        let database = Database::new().await;
+        let store = database.store().await;
+        seed(&store, &[("order-1", "Paid")]).await;
+        die(&store, error).await;
+
+        let ran = replace(&database, "1");
+        assert_eq!((is_refused(&ran), ran.code), (expected, i32::from(expected)), "{error}: {ran}");
     }
 }
 
 #[tokio::test]
-async fn a_wait_that_times_out_has_the_warning() {
-    let ran = replace(&two_gates().await, "1 --wait=10ms");
-    assert!(ran.code == 1 && ran.stdout.contains(WARNING), "{ran}");
-}
+async fn a_later_rejection_does_not_clear_the_doubt() {
+    for error in [REJECTED, "HTTP 422; response: no total"] {
+        let database = two_gates().await;
+        run(&database, "retry 1");
+        assert_eq!(die(&database.store().await, error).await, [1]);
 
-#[tokio::test]
-async fn a_bulk_replacement_lists_those_at_risk() {
-    let report = replace(&two_gates().await, "--event-type Paid --yes --json").json();
-    assert_eq!([&report["answered"], &report["may_have_arrived"]], [&json!([1, 2]), &json!([1])]);
-}
-
-#[tokio::test]
-async fn a_later_rejection_does_not_clear_the_risk() {
-    let database = two_gates().await;
-    run(&database, "retry 1");
-    assert_eq!(die(&database.store().await, REJECTED).await, [1]);
-    assert!(replace(&database, "--aggregate order-1 --yes").stdout.contains(&format!("1 message (1) {WARNING}")));
+        assert!(is_refused(&replace(&database, "1")), "{error}");
+    }
 }

@@ -66,7 +66,9 @@ async fn a_form_is_stale_once_the_cause_changes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_head_can_be_replaced() {
     let it = failing().await;
-    it.replace(&it.editor(MESSAGE).await.with("payload", r#"{"total": 1}"#)).await.has("It was replaced");
+    it.replace(&it.editor(MESSAGE).await.with("payload", r#"{"total": 1}"#).with("not_delivered", "true"))
+        .await
+        .has("It was replaced");
     assert_eq!(texts(&it.store, "SELECT payload::text FROM outbox WHERE id = 1").await, [r#"{"total": 1}"#]);
 }
 

@@ -96,19 +96,35 @@ async fn the_forms_of_a_changed_replay_say_what_they_can_do() {
 async fn the_review_of_a_replacement_names_its_override() {
     let (it, _inbox) = handled(&[10, 11]).await;
     let form = it.editor(REPLAY).await.edit("payload", "11", "12").because("corrected");
-    it.client.post(&form).await.has("1 ChangedReplay gate. A replacement is applied in addition");
+
+    let refused = it.client.post(&form).await;
+    let form = refused.is(422).has("it is a ChangedReplay gate").form("/message/replace");
+
+    it.client.post(&form.with("overridden", "ChangedReplay")).await.is(200).has("1 ChangedReplay gate");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bulk_retry_of_changed_replays_warns_before_its_confirmation() {
+async fn only_its_own_form_retries_a_changed_replay() {
+    let (it, inbox) = handled(&[10, 11]).await;
+    let form = it.form(REPLAY, "/message/resolve").await;
+
+    it.client.post(&form.clone().with("action", "retry")).await.is(422).has("it is a ChangedReplay gate");
+    it.client.submit(&form).await.has("It was retried");
+
+    assert_eq!(audited(&inbox).await, ["local retry 105"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bulk_retry_leaves_out_changed_replays() {
     let (it, inbox) = handled(&[10, 11]).await;
     sql(&inbox, "UPDATE outbox SET status = 'done', done_at = now() WHERE id = 103").await;
     let cause = it.client.get(REPLAY).await.link("All with this cause").unwrap();
     let page = it.client.until(&cause, "Review").await;
     page.has("1 ChangedReplay gate").has("can be booked twice").lacks("Test your fix").lacks("if the cause is fixed");
-    let (job, _confirmation) = it.client.plan(&page.form("/bulk").with("action", "retry").because("checked")).await;
-    let review = it.client.get(&job).await;
-    review.has("1 ChangedReplay gate. A retry applies the message in addition to its first version");
+    page.has("leaves these out").lacks(r#"value="retry""#);
+
+    let job = it.client.post(&page.form("/bulk").with("action", "retry").because("checked")).await;
+    it.client.until(job.location(), "nothing was changed").await.has("it is a ChangedReplay gate");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -121,3 +121,25 @@ async fn a_wait_for_a_message_that_the_page_did_not_list_goes_on() {
 
     assert_eq!(order(&inbox).await, ["3 dead"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cause_of_a_late_message_behind_a_head_lists_and_resolves_it() {
+    let (it, inbox) = with_a_late_message().await;
+    let cause = it.client.get(LATE).await.link("All with this cause").unwrap();
+
+    let page = it.client.until(&cause, "1 dead message").await;
+    assert_eq!(page.column(1), ["103"]);
+
+    it.client.complete(&page.form("/bulk").with("action", "retry").because("repaired"), 1).await;
+    assert_eq!(order(&inbox).await, ["1 pending", "2 pending"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cause_of_a_head_before_a_late_message_lists_it() {
+    let (it, inbox) = with_a_late_message().await;
+    test_support::program::die(&inbox, "no such order").await;
+
+    let cause = it.client.get(RECEIVED).await.link("All with this cause").unwrap();
+
+    assert_eq!(it.client.until(&cause, "1 blocked aggregate").await.column(1), ["101"]);
+}

@@ -150,9 +150,22 @@ async fn a_syntax_error_in_headers_has_a_position() {
 }
 
 #[tokio::test]
-async fn the_review_warns_that_the_original_may_have_arrived() {
-    let it = gated(JSON, false).await;
-    it.client.post(&it.editor(MESSAGE).await.edit("payload", "EUR", "USD")).await.has("may have arrived before");
+async fn a_replacement_after_a_timeout_needs_its_checkbox() {
+    let it = Fixture::new(0).await;
+    write(&it.store, JSON, false).await;
+    die(&it.store, "retries exhausted after 12 attempts: timed out").await;
+
+    let refused = it.client.post(&it.editor(MESSAGE).await.edit("payload", "EUR", "USD")).await;
+    refused.is(422).has("may have arrived before").has("No consumer and no queue has the original");
+
+    it.replace(&refused.form("/message/replace").with("not_delivered", "true")).await.has("It was replaced");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_syntax_error_in_a_received_payload_has_a_position() {
+    let (it, _inbox) = received("[1]").await;
+
+    it.client.post(&it.editor(RECEIVED).await.with("payload", "[1,\n 2 3]")).await.is(422).has("line 2 column 4");
 }
 
 #[tokio::test]

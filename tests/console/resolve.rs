@@ -83,21 +83,21 @@ async fn a_view_does_not_make_a_replacement_look_risky() {
     die(&it.store, REJECTED).await;
     it.store.hold(HoldKind::Aggregate, "order-1", "bob", "x").await.unwrap();
     let page = it.replace(&it.editor(MESSAGE).await.with("payload", "[2]")).await;
-    page.has("It was replaced").lacks("dropped as a duplicate");
+    page.has("It was replaced");
 }
 
 #[tokio::test]
 async fn many_views_do_not_hide_that_a_message_may_have_arrived() {
     let it = Fixture::new(0).await;
     write(&it.store, "[1]", false).await;
-    die(&it.store, "the request timed out").await;
+    die(&it.store, "retries exhausted after 12 attempts: timed out").await;
     Action::retry("bob", None).apply(&it.store, 1).await.unwrap();
     die(&it.store, REJECTED).await;
     it.store.hold(HoldKind::Aggregate, "order-1", "bob", "x").await.unwrap();
     for _ in 0..100 {
         ordered_outbox::operator::view(&it.store, 1, "bob").await.unwrap();
     }
-    it.replace(&it.editor(MESSAGE).await.with("payload", "[2]")).await.has("dropped as a duplicate");
+    it.client.post(&it.editor(MESSAGE).await.with("payload", "[2]")).await.is(422).has("may have arrived");
 }
 
 #[tokio::test]

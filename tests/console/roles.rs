@@ -105,6 +105,41 @@ async fn the_responder_role_is_offered_retry_and_hold() {
 }
 
 #[tokio::test]
+async fn the_responder_role_is_told_which_role_the_other_actions_need() {
+    let logins = gated(Postgres::Latest).await;
+    let (store, (_console, client)) = (logins.database().store().await, start(&logins, "responder").await);
+    let before = everything(&store).await;
+
+    for form in actions(&store).await {
+        if !form.action.contains("hold") && !form.encoded().contains("action=retry") {
+            client.post(&form).await.is(403).has("need the operator role");
+        }
+    }
+
+    assert_eq!(everything(&store).await, before);
+}
+
+#[tokio::test]
+async fn a_denied_view_is_not_audited() {
+    let logins = gated(Postgres::Latest).await;
+
+    ordered_outbox::operator::view(&logins.store("responder").await, 1, "ann").await.unwrap_err();
+
+    assert_eq!(audited(&logins.database().store().await).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn the_header_names_the_role_of_the_login() {
+    let logins = gated(Postgres::Latest).await;
+
+    for role in ["reader", "responder", "operator"] {
+        let (_console, client) = start(&logins, role).await;
+        let page = client.get("/holds").await;
+        assert!(page.body.contains(&format!(r#"<span class="muted">{role}</span>"#)), "{}", page.body);
+    }
+}
+
+#[tokio::test]
 async fn a_reader_role_from_an_earlier_release_reads() {
     assert_reader_reads(&upgraded().await).await;
 }

@@ -168,11 +168,67 @@ async fn a_gate_after_a_success_without_a_record_is_explained() {
     assert_lists_explain(&ledger.inbox, "NotApplied");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn applying_again_also_names_a_gate_without_a_record() {
+    let ledger = Ledger::start(Inbox::new().await, true, &[]).await;
+    ledger.script(1, Act::SignInPage);
+    ledger.script(1, Act::Fail(422));
+    ledger.receive("a", &[1]).await;
+    ledger.reaches(&["dead"]).await;
+
+    assert_has(&ledger.inbox.run("retry shop/1").stderr, "needs `--override NotApplied`");
+    ledger.inbox.ok("retry shop/1 --apply-again --reason=missing --wait");
+}
+
+#[tokio::test]
+async fn a_retry_or_replacement_must_name_the_kind_that_it_overrides() {
+    for kind in ["ChangedReplay", "ConflictingId", "PossibleDuplicate"] {
+        let (inbox, id) = gated_as(kind).await;
+        let before = inbox.each("status").await;
+
+        for action in ["retry", "replace --set-event-type=Other"] {
+            for options in ["", " --yes --apply-again --out-of-order", " --override=NotApplied", " --dry-run"] {
+                let ran = inbox.run(&format!("{action} row:{id} --reason=x{options}"));
+                assert_eq!(ran.code, 1, "{ran}");
+                assert_has(&ran.stderr, &format!("needs `--override {kind}`"));
+            }
+        }
+        assert_eq!(inbox.each("status").await, before);
+
+        inbox.ok(&format!("retry row:{id} --override={kind} --reason=x"));
+        assert!(!inbox.each("status").await.contains(&"dead".to_owned()));
+    }
+}
+
+#[tokio::test]
+async fn a_bulk_retry_leaves_out_the_kinds_that_it_does_not_name() {
+    let (inbox, id) = gated_as("ConflictingId").await;
+    inbox.receive(&[ours("b", 7)]).await;
+    die(&inbox.store, "the account is closed").await;
+
+    let ran = inbox.run("retry --aggregate-type=order --yes");
+
+    assert_eq!(ran.code, 1);
+    assert_has(&ran.stdout, &format!("rejected: message {id}: it is a ConflictingId gate"));
+    assert_eq!(inbox.each("status").await, ["done", "dead", "pending"]);
+}
+
+#[tokio::test]
+async fn a_skip_that_asks_nothing_warns_of_its_override() {
+    let (inbox, id) = gated_as("ConflictingId").await;
+
+    assert_has(&inbox.run(&format!("skip row:{id} --reason=x")).stderr, &guidance("ConflictingId", "skip"));
+}
+
 #[tokio::test]
 async fn a_dry_run_names_what_each_action_overrides() {
     let inbox = ledger_after_restore().await.inbox;
-    for (action, options) in [("retry", ""), ("skip", " --reason=x"), ("replace", " --reason=x --remove-header=a")] {
-        let command = format!("{action} --event-type=Charged --dry-run{options}");
+    for (action, options) in [
+        ("retry", " --override=ChangedReplay"),
+        ("skip", ""),
+        ("replace", " --override=ChangedReplay --remove-header=a"),
+    ] {
+        let command = format!("{action} --event-type=Charged --reason=x --dry-run{options}");
         let warning = format!("3 ChangedReplay gates. {}", guidance("ChangedReplay", action));
         assert_has(&inbox.ok(&command), &warning);
         let document = inbox.run(&format!("{command} --json")).json();
@@ -195,7 +251,7 @@ async fn a_dry_run_of_one_message_names_its_override() {
 #[tokio::test]
 async fn the_confirmation_names_the_override() {
     let inbox = ledger_after_restore().await.inbox;
-    let ran = inbox.run("retry --event-type=Charged");
+    let ran = inbox.run("retry --event-type=Charged --override=ChangedReplay --reason=x");
     assert_eq!(ran.code, 2);
     assert_has(&ran.stderr, &format!("3 ChangedReplay gates. {}", guidance("ChangedReplay", "retry")));
 }
@@ -210,12 +266,12 @@ async fn the_confirmation_counts_the_gates_behind_a_head() {
 }
 
 #[tokio::test]
-async fn a_script_overrides_with_a_warning() {
+async fn the_result_names_what_was_overridden() {
     for command in ["retry --aggregate=a --out-of-order --yes", "retry shop/1 --out-of-order"] {
         let (inbox, _) = gated_as("LateArrival").await;
         let ran = inbox.run(command);
         assert_eq!(ran.code, 0, "{ran}");
-        assert_has(&ran.stderr, &format!("1 LateArrival gate. {}", guidance("LateArrival", "retry")));
+        assert_has(&ran.stdout, &format!("1 LateArrival gate. {}", guidance("LateArrival", "retry")));
         assert_eq!(inbox.each("status").await, ["done", "pending"]);
     }
 }

@@ -95,7 +95,7 @@ const SCAN: &str = r"SELECT outbox_enqueue_bytes('order', 'a', 'Scanned', '\x00f
 /// The only message's `outbox-binary`, after a replacement of its headers.
 async fn content_type_after(outbox: Outbox, store: &Store, headers: &str, options: &str) -> Option<String> {
     die(store, "boom").await;
-    let command = format!("replace --aggregate-type order --yes --reason x --headers-file - {options}");
+    let command = format!("replace --aggregate-type order --yes --reason x --not-delivered --headers-file - {options}");
     let ran = outbox.stdin(headers).run(&command.split_whitespace().collect::<Vec<_>>());
     assert_eq!(ran.code, 0, "{ran}");
     sqlx::query_scalar("SELECT headers ->> 'outbox-binary' FROM outbox").fetch_one(store.pool()).await.unwrap()

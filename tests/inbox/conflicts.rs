@@ -16,7 +16,7 @@ async fn an_admitted_conflict_has_its_own_id() {
     let inbox = Inbox::new().await;
     inbox.receive(&conflicting("a", 1)).await;
     inbox.dispatch();
-    inbox.ok("retry row:102");
+    inbox.ok("retry row:102 --override=ConflictingId --reason=x");
     assert_eq!(inbox.dispatch()[0]["headers"]["outbox:id"], "1-conflict-102");
     assert_eq!(inbox.store.find_received(Some("shop"), "1").await.unwrap().len(), 2);
 }

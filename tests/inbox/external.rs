@@ -278,7 +278,7 @@ async fn the_copy_of_an_event_whose_id_was_reused_later_is_a_gate() {
         receive_unhandled(&inbox, id, "Disputed").await;
     }
     receive(&inbox, ["bank", "y", "b", "Disputed", "reused"]).await.unwrap();
-    inbox.ok("retry --aggregate=b --yes");
+    inbox.ok("retry --aggregate=b --override=ConflictingId --reason=x --yes");
     assert_eq!(sent(&inbox), ["Disputed reused"]);
 
     let report = inbox.ok("unskip --event-type=Disputed --reason=deployed --yes");
@@ -289,6 +289,7 @@ async fn the_copy_of_an_event_whose_id_was_reused_later_is_a_gate() {
     assert_has(&inbox.ok(&format!("show row:{gate}")), &format!("ConflictingId: message {reused} has the same"));
 
     assert_has(&inbox.run(&format!("retry row:{gate}")).stderr, "one event can be booked twice");
+    inbox.ok(&format!("retry row:{gate} --override=ConflictingId --reason=x"));
     assert_eq!(sent(&inbox), ["Disputed y"]);
     inbox.ok("verify");
 }

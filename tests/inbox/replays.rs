@@ -237,7 +237,7 @@ async fn a_cycle_ends_its_replays() {
 async fn an_admitted_replay_has_effects_of_its_own() {
     let (originals, replays, ledger) = handled_twice(&enqueue("a", "Issued", 1), &enqueue("a", "Issued", 2)).await;
     ledger.inbox.receive(&[originals, replays].concat()).await;
-    ledger.inbox.ok("retry 102");
+    ledger.inbox.ok("retry 102 --override=ChangedReplay --reason=x");
     ledger.handle(&enqueue("a", "Booked", 1)).await;
     assert_eq!(ledger.send_to(&Service::new("reports").await).await, (2, 0, 0));
 }

@@ -98,7 +98,7 @@ fn enums_keep_their_variants() {
         Unsent { id, status, .. }, InFlight(_), NoFilter, NoMatch, EmptyName,
         UnknownName { kind, name, suggestions, .. }, Moving, Resolve(_), Hold(_), Store(_), _
     }
-    variants! { operator::Risk => RejectedAgain, Deduplicated, _ }
+    variants! { operator::Risk => RejectedAgain, _ }
     variants! { operator::moves::MoveError =>
         SameSource(_), Inbox, TooMany, Changed, Old(_), New(_), _
     }

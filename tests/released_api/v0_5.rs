@@ -36,7 +36,6 @@ fn structs_keep_their_fields() {
 #[test]
 fn methods_and_constants_exist() {
     members! { handler::Event => cause, enqueued_aggregate_id }
-    members! { operator::Plan => may_have_arrived }
 }
 
 #[cfg(feature = "kafka")]

@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use ordered_outbox::handler::{self, Handler};
 use ordered_outbox::publisher::Destination;
 use ordered_outbox::service::{Event, FailureKind, Functions, HandlerError, Service, Tx};
-use ordered_outbox::{Outcome, Publisher as _, internals};
+use ordered_outbox::{DispatcherConfig, Outcome, Publisher as _, internals};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection, PgTransaction};
 use test_support::{eventually, request, seed};
@@ -201,6 +201,12 @@ async fn lose_transaction((): &(), event: Event<String>, tx: &mut PgTransaction<
         "and fail like an outage" => Err(sqlx::Error::PoolTimedOut.into()),
         "and defer" => Err(HandlerError::deferred("not yet", Duration::ZERO)),
         "and panic" => panic!("a bug"),
+        "and hang" => std::future::pending().await,
+        "and hang in SQL" => Ok(tx.execute("SELECT pg_sleep(20)").await.map(drop)?),
+        "and hang in a savepoint" => {
+            let _savepoint = tx.begin().await?;
+            std::future::pending().await
+        }
         "and begin" => Ok(tx.execute("BEGIN").await.map(drop)?),
         _ => Ok(()),
     }
@@ -251,7 +257,7 @@ async fn an_ended_transaction_is_noticed_between_two_calls_on_one_connection() {
 }
 
 #[tokio::test]
-async fn the_retry_of_an_ended_transaction_warns_first() {
+async fn the_retry_of_an_ended_transaction_is_refused_unless_it_names_that_kind() {
     let app = App::new().await;
     let running = start(losing_service(&app)).await;
     let id = app.steps(&["cancel and fail"]).await[0];
@@ -261,7 +267,81 @@ async fn the_retry_of_an_ended_transaction_warns_first() {
     let shown = app.run(&format!("show row:{id}"));
     assert_has(&shown, "some of the function's writes may have committed");
     assert_has(&shown, "no account");
-    assert_has(&app.run(&format!("retry row:{id}")).stderr, "repeats any write that has committed");
+
+    for target in [&format!("row:{id}"), "--aggregate-type=order --yes"] {
+        assert_has(&app.run(&format!("retry {target}")), "repeats any write that has committed");
+    }
+    assert_eq!(app.texts("SELECT status FROM outbox").await, ["dead"]);
+    assert_has(&app.run(&format!("retry row:{id} --override=TransactionEnded --reason=checked")), "exit 0");
+}
+
+fn with_a_short_timeout(config: &mut DispatcherConfig) {
+    config.publish_timeout = Duration::from_secs(2);
+}
+
+// P10
+#[tokio::test]
+async fn a_function_that_times_out_after_its_transaction_has_ended_is_a_gate() {
+    for payload in
+        ["cancel and hang", "rollback and hang", "rollback and hang in SQL", "cancel and hang in a savepoint"]
+    {
+        let app = App::new().await;
+        let running = start(losing_service(&app).configure(with_a_short_timeout)).await;
+
+        app.steps(&[payload]).await;
+        app.reaches("public", &["dead"]).await;
+        running.stop().await;
+
+        assert_eq!(app.entries().await, [payload]);
+        assert_eq!(app.run("gates --json").json()["gates"][0]["kind"], "TransactionEnded", "{payload}");
+    }
+}
+
+// P10
+#[tokio::test]
+async fn a_second_step_that_times_out_after_its_transaction_has_ended_is_a_gate() {
+    async fn call((): &(), _: &Event<String>) -> Result<(), HandlerError> {
+        Ok(())
+    }
+    async fn record(state: &(), event: Event<String>, (): (), tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
+        lose_transaction(state, event, tx).await
+    }
+
+    let app = App::new().await;
+    let functions = Functions::new(()).on_remote(STEP, call, record);
+    let service = Service::new("shop", app.pool.clone()).handle_own("order").functions(functions);
+    let running = start(service.configure(with_a_short_timeout)).await;
+
+    app.steps(&["cancel and hang"]).await;
+    app.reaches("public", &["dead"]).await;
+    running.stop().await;
+
+    assert_eq!(app.entries().await, ["cancel and hang"]);
+    assert_eq!(app.run("gates --json").json()["gates"][0]["kind"], "TransactionEnded");
+}
+
+// P7
+#[tokio::test]
+async fn a_timeout_is_retried_if_the_function_has_written_nothing() {
+    /// Runs the payload, ignores its error, and hangs.
+    async fn hang((): &(), event: Event<String>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
+        let _ignored = tx.execute(AssertSqlSafe(event.payload)).await;
+        std::future::pending().await
+    }
+
+    for sql in ["SELECT 1", "SELECT pg_sleep(20)", "SELECT 1 / 0", "SELECT pg_terminate_backend(pg_backend_pid())"] {
+        let app = App::new().await;
+        let functions = Functions::new(()).on(STEP, hang);
+        let service = Service::new("shop", app.pool.clone()).handle_own("order").functions(functions);
+        let running = start(service.configure(with_a_short_timeout)).await;
+
+        app.enqueue([STEP.message("order-1", &sql.to_owned()).unwrap()]).await;
+        let errors = || app.texts("SELECT error FROM outbox_failure");
+        eventually("it has failed", || async { !errors().await.is_empty() }).await;
+
+        assert_has(&errors().await[0], "no response within the publish timeout of 2s");
+        running.stop().await;
+    }
 }
 
 #[tokio::test]

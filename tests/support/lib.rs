@@ -96,9 +96,10 @@ pub async fn kill(store: &Store, error: impl Fn(&Message) -> String) -> Vec<Mess
     ids(&claimed)
 }
 
-/// The replacement of a message's payload.
+/// The replacement of a message's payload, however that message has failed.
 pub fn replacement<'a>(payload: &'a str, by: &'a str, reason: &'a str) -> Action<'a> {
-    Action::replace(NewContents { payload: Some(payload), ..NewContents::default() }, by, reason).unwrap()
+    let contents = NewContents { payload: Some(payload), ..NewContents::default() };
+    Action::replace(contents, by, reason).unwrap().confirming_not_delivered()
 }
 
 /// Lets every lease held so far run out, as if its time had passed.

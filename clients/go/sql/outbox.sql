@@ -102,8 +102,8 @@ BEGIN
         RAISE EXCEPTION 'outbox_migrations is empty, and schema % matches no version of the '
             'outbox: load a complete dump, including functions, or copy the rows of '
             'outbox_migrations from the original database', current_schema();
-    ELSIF installed > 57 THEN
-        RAISE EXCEPTION 'outbox_migrations is empty, and schema version % is newer than 57: '
+    ELSIF installed > 58 THEN
+        RAISE EXCEPTION 'outbox_migrations is empty, and schema version % is newer than 58: '
             'migrate with the newer program', installed;
     END IF;
 
@@ -166,7 +166,8 @@ BEGIN
         (54, 'calls', 'd038f75bbacc9aa3b5493dabace44de38cc300f279a381e78e5fddd6a9003c8e90cba3d1505511d024a9a4edf311609a'),
         (55, 'services', 'b06c4727a8cdd58ce1395a9f4820325c830b96eef93e1f404d5f80bba4325481874bf354aa013899e1b596b66cdc323f'),
         (56, 'clones and rollbacks', '328a381053131b07a38235cd0ad6e498028fff76fa22255882187b67adbf56ce803255bb006413f2b4e92075de12cbbe'),
-        (57, 'order guard', '32969018881b52c0172fd1c76cb31de0a4f0e3847f37e03bb8d59bbb4aede0775e330581b418ae908db323cc23909d9a')
+        (57, 'order guard', '32969018881b52c0172fd1c76cb31de0a4f0e3847f37e03bb8d59bbb4aede0775e330581b418ae908db323cc23909d9a'),
+        (58, 'protected gates', '4ab29705f2b60db4a5a12868cfdded57b38c345e32e58bb6b2261deff4638fa44fb1f88f72378e9329fafa0c56fd41a3')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -261,7 +262,7 @@ END IF;
 -- Apply the missing migrations, and record them as `outbox migrate` does.
 DECLARE
     -- A client package lowers this, so that a committed migration always installs the same version.
-    last_version CONSTANT integer := 57;
+    last_version CONSTANT integer := 58;
     draws_source CONSTANT boolean := to_regclass('outbox') IS NULL AND last_version >= 43;
     migration record;
     is_intact boolean;
@@ -17420,6 +17421,86 @@ DECLARE
     replaced CONSTANT name[] := '{
         outbox_append_copy, outbox_apply_admits_late, outbox_enqueue, outbox_enqueue_or_gate,
         outbox_guard_insert, outbox_store_insert, outbox_test_request}';
+    name text;
+BEGIN
+    FOREACH name IN ARRAY created LOOP
+        EXECUTE format('ALTER FUNCTION %I OWNER TO %s', name, owner);
+    END LOOP;
+    FOR name IN
+        SELECT p.proname FROM pg_proc AS p
+        WHERE p.pronamespace = schema AND p.proname = ANY (created || replaced)
+          AND (p.prosecdef OR p.proconfig::text LIKE '%search_path=%')
+    LOOP
+        EXECUTE format('ALTER FUNCTION %I SET search_path = %s, pg_temp', name, schema);
+    END LOOP;
+END
+$$;
+$outbox_sql$),
+
+(58, 'protected gates', '4ab29705f2b60db4a5a12868cfdded57b38c345e32e58bb6b2261deff4638fa44fb1f88f72378e9329fafa0c56fd41a3',
+'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 58;',
+$outbox_sql$-- Only an operator can open a gate that keeps a promise. It rewrites no table.
+
+-- The generated part below has the function's body.
+CREATE FUNCTION outbox_protect_gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+REVOKE ALL ON FUNCTION outbox_protect_gate FROM PUBLIC;
+
+DO $$
+BEGIN
+    EXECUTE format('ALTER FUNCTION outbox_protect_gate OWNER TO %s',
+                   (SELECT relowner::regrole FROM pg_class WHERE oid = 'outbox'::regclass));
+END
+$$;
+
+-- Roles can have any prefix, so an operator is whoever may skip a message. The condition sees the role of the
+-- statement, which inside our own functions is the owner. A BEFORE trigger would lock each row of every claim twice.
+CREATE TRIGGER outbox_protect_gate AFTER UPDATE OF status ON outbox
+    FOR EACH ROW WHEN (OLD.status = 'dead' AND NEW.status <> 'dead'
+                       AND NOT has_column_privilege('outbox'::regclass, 'skip_reason', 'UPDATE'))
+    EXECUTE FUNCTION outbox_protect_gate();
+
+-- `make migration` generates the rest from migrations/functions. Do not edit it here.
+
+-- This trigger function keeps a role that is no operator from opening a gate that keeps P10, P11 or P14. A
+-- responder cannot read the payload on which that decision depends. The kinds are those with `guards_promise` in
+-- src/model/gate_kind.rs.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_protect_gate() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    -- Only a message that was never claimed still has the kinds of its arrival. Up to schema 42, those had no code.
+    stored_kinds CONSTANT text :=
+        CASE WHEN OLD.lease_version = 0 THEN coalesce(OLD.error_code, OLD.last_error) END;
+    effect CONSTANT text := (SELECT e.effect FROM outbox_effects(ARRAY[OLD.id]) AS e);
+    kind CONSTANT text := coalesce(
+        (SELECT 'MissingPredecessor' FROM outbox_wait AS w
+         WHERE w.aggregate_id = OLD.aggregate_id AND w.message_id = OLD.id),
+        (SELECT 'KeyExpired' FROM outbox_call AS c WHERE c.message_id = OLD.id AND c.is_key_expired),
+        substring(stored_kinds FROM 'MissingPredecessor|ChangedReplay|ConflictingId|PossibleDuplicate|LateArrival'),
+        CASE WHEN effect = 'refused' THEN 'RefusedButRecorded'
+             WHEN effect = 'unapplied' THEN 'NotApplied'
+             WHEN OLD.last_error LIKE 'TransactionEnded:%' THEN 'TransactionEnded' END);
+BEGIN
+    IF kind IS NOT NULL THEN
+        RAISE EXCEPTION 'message % is a % gate, which only the operator role can resolve', OLD.id, kind
+            USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_protect_gate IS
+    'Denies a responder the retry of a gate that needs a decision';
+
+-- The owner of the tables owns each new function. A function that runs with its owner's privileges,
+-- or has a search_path, finds only the objects of this schema.
+DO $$
+DECLARE
+    schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
+    owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
+    created CONSTANT name[] := '{}';
+    replaced CONSTANT name[] := '{
+        outbox_protect_gate}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP

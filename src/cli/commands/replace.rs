@@ -19,6 +19,7 @@ use crate::registry;
 /// Which dead messages to send with which changes.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("contents").required(true).multiple(true)))]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct ReplaceArgs {
     #[command(flatten)]
     target: Target,
@@ -53,6 +54,9 @@ pub(crate) struct ReplaceArgs {
     reason: String,
     #[command(flatten)]
     consent: Consent,
+    /// If the original may have arrived, as after a timeout: confirm that no consumer and no queue has it
+    #[arg(long)]
+    not_delivered: bool,
     /// If its call to a provider has succeeded: run only the second step, with the stored result
     #[arg(long, group = "call")]
     keep_result: bool,
@@ -94,6 +98,7 @@ pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: 
         tracing::warn!(aggregate.type = name, "no running dispatcher has a route for the new aggregate type");
     }
 
+    let action = if args.not_delivered { action.confirming_not_delivered() } else { action };
     let keeps = args.keep_result.then_some(CallDecision::KeepResult);
     let action = consent.of(action, keeps.or(args.discard_result.then_some(CallDecision::DiscardResult)))?;
     resolve::execute(action, target, wait.timeout(), database, output).await

@@ -7,7 +7,7 @@ use clap::Args;
 use super::filter::FilterArgs;
 use crate::input::message_ref::MessageRef;
 use crate::input::values::{Rate, Span};
-use crate::operator::{Action, CallDecision, OperatorError};
+use crate::operator::{Action, CallDecision, OperatorError, OverridableGate};
 
 /// One message, or filters.
 #[derive(Args, Debug)]
@@ -49,6 +49,12 @@ pub(crate) struct Bulk {
 /// The risks that a retry or replacement takes only if it is told to.
 #[derive(Args, Debug)]
 pub(crate) struct Consent {
+    /// Admit the gates of this kind, although an effect can then be applied twice: ChangedReplay, ConflictingId,
+    /// PossibleDuplicate, NotApplied or TransactionEnded; repeatable. Check your data first
+    #[arg(long = "override", value_name = "KIND", value_parser = OverridableGate::parse, value_delimiter = ',')]
+    #[arg(requires = "reason")]
+    #[expect(clippy::doc_markdown, reason = "help text")]
+    overridden: Vec<OverridableGate>,
     /// In an inbox: apply it although the handler committed `outbox_apply` and then failed. Check
     /// first that the effect is missing
     #[arg(long, requires = "reason")]
@@ -70,6 +76,7 @@ impl Consent {
         action: Action<'a>,
         call: Option<CallDecision<'a>>,
     ) -> Result<Action<'a>, OperatorError> {
+        let action = self.overridden.iter().copied().fold(action, Action::overriding);
         let action = if self.apply_again { action.applying_again() } else { action };
         let action = if self.out_of_order { action.allowing_out_of_order() } else { action };
 

@@ -14,7 +14,7 @@ use crate::inspect::blocked::{self, Reader};
 use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
 use crate::operator::resolution::NewContents;
-use crate::operator::{Action, OperatorError, Plan, Progress, Risk};
+use crate::operator::{Action, OperatorError, Plan, Progress};
 use crate::store::{Store, StoreError};
 
 const CHANGED: &str = "it changed after it was selected: it was resolved, or failed again";
@@ -110,9 +110,6 @@ async fn preview(job: &Job, plan: &Plan<'_>, resolution: &Resolution, selection:
         state.example = example;
         state.overrides = plan.overrides().iter().map(override_warning).collect();
         state.notes.extend(plan.warning().map(|warning| format!("Warning: {warning}.")));
-        if let count @ 1.. = plan.may_have_arrived().len() {
-            state.notes.push(format!("Warning: {count} of them {}.", Risk::MAY_HAVE_ARRIVED));
-        }
         state.notes.extend(reordering_warning(plan.reordered()).map(|warning| format!("{warning}.")));
         if matches!(selection, Selection::Cause { include_blocked: true, .. }) {
             state.notes.push("This includes dead messages behind a gate.".to_owned());

@@ -24,6 +24,7 @@ use crate::input::values::Rate;
 use crate::inspect::blocked::Group;
 use crate::inspect::gate_kinds::KindCount;
 use crate::model::gate_kind::{GateKind, Guidance};
+use crate::operator::OverridableGate;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -39,8 +40,14 @@ pub(crate) struct Form {
 
 /// `behind` dead messages have the same cause, and are not heads yet.
 pub(super) fn heading(group: &Group<'_>, behind: usize) -> Markup {
-    let count = group.aggregates() + if group.kinds.has(GateKind::LateArrival) { behind as u64 } else { 0 };
+    let heads = if group.first.is_head { group.aggregates() } else { 0 };
+    let count = heads + if includes_behind(group) { behind as u64 } else { 0 };
     html! { h2 { "Resolve " @if count == 1 { "it" } @else { "all " (number(count)) } } }
+}
+
+/// Whether the usual action on this group is also for the messages behind a head.
+fn includes_behind(group: &Group<'_>) -> bool {
+    group.kinds.has(GateKind::LateArrival) || !group.first.is_head
 }
 
 pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all: bool) -> Markup {
@@ -53,17 +60,26 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all
     let consequences = |of_action: fn(&Guidance) -> &'static str| {
         html! { @for (kind, _) in group.kinds.needing_decision() { p.detail { (prose(of_action(kind.guidance()))) } } }
     };
+    let is_overridable = |(kind, _): &(GateKind, KindCount)| OverridableGate::of(*kind).is_some();
+    let left_out: u64 = group.kinds.needing_decision().filter(is_overridable).map(|(_, count)| count.gates).sum();
+    let can_resend = left_out < group.aggregates();
 
     let explanations = html! {
         @for (kind, count) in group.kinds.needing_decision() {
             p { strong { (display::gates::counted(count.gates, kind)) ": " } (prose(kind.guidance().meaning)) }
             p { (prose(kind.guidance().check)) }
+            @if OverridableGate::of(kind).is_some() {
+                p {
+                    (prose(kind.guidance().retry)) " So a bulk retry or replacement here leaves these out. With the "
+                    "operator role, decide each on its own page, or use " code { "outbox retry" } "."
+                }
+            }
         }
     };
     let is_waiting = |(kind, count): (GateKind, KindCount)| {
         kind == GateKind::MissingPredecessor && count.gates == group.aggregates()
     };
-    if group.kinds.needing_decision().any(is_waiting) {
+    if group.kinds.needing_decision().any(is_waiting) || !can_resend && !allows_all {
         return explanations;
     }
 
@@ -72,7 +88,7 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all
         form.stack method="post" action=(filter.href("/bulk", None)) {
             fieldset {
                 legend { "Action" }
-                @if group.first.state.is_retryable() {
+                @if can_resend && group.first.state.is_retryable() {
                     label.choice {
                         input type="radio" name="action" value="retry" checked[!needs_decision] required;
                         @if is_late { span { strong { "Retry" } " them, and restore their order" } }
@@ -82,13 +98,15 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all
                     }
                     (consequences(|guidance| guidance.retry))
                 }
-                @if allows_all {
+                @if can_resend && allows_all {
                     label.choice {
                         input type="radio" name="action" value="replace";
                         span { strong { "Remove a header" } " and retry" }
                     }
                     (consequences(|guidance| guidance.replace))
                     div.if-replace { (input("Header name", "header", "")) }
+                }
+                @if allows_all {
                     label.choice {
                         input type="radio" name="action" value="skip" required;
                         span { strong { "Skip" } ": never deliver them" }
@@ -101,7 +119,7 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all
             @if is_late { (out_of_order(false)) }
             @if behind > 0 {
                 label.choice {
-                    input type="checkbox" name="include_blocked" value="true" checked[is_late];
+                    input type="checkbox" name="include_blocked" value="true" checked[includes_behind(group)];
                     span { "Include " (counted(behind, "dead message")) " with this cause that are not heads yet" }
                 }
             }
@@ -117,7 +135,7 @@ pub(crate) async fn plan(
     Params(filter): Params<Filter>,
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
-    let live = app.writable(&filter.outbox)?;
+    let live = if form.action == "retry" { app.writable(&filter.outbox) } else { app.operable(&filter.outbox) }?;
 
     if filter.fingerprint.trim().is_empty() {
         return Err(Failure::invalid("A bulk action needs a cause. Choose one under Causes."));

@@ -31,11 +31,13 @@ use crate::display::gates::{override_warning, reordering_warning};
 use crate::inbox::effects::Effect;
 use crate::input::payload::check_headers;
 use crate::input::values::bare;
+use crate::message::MessageId;
 use crate::model::gate_kind::GateKind;
 use crate::operator::overrides::overrides;
 use crate::operator::repair::Repair;
 use crate::operator::resolution::NewContents;
-use crate::operator::{self, Action, CallDecision, OperatorError, Preview, Viewed};
+use crate::operator::{self, Action, CallDecision, OperatorError, OverridableGate, Preview, Viewed};
+use crate::store::StoreError;
 use crate::{inbox, inspect};
 
 #[derive(Default, Deserialize)]
@@ -54,6 +56,9 @@ pub(crate) struct Form {
     event_type: String,
     reason: String,
     out_of_order: bool,
+    not_delivered: bool,
+    /// The kind of gate that it overrides, if any.
+    overridden: String,
     /// What becomes of a call that has succeeded.
     call: Option<CallChoice>,
     /// Digests of the payload and headers that the editor started with.
@@ -76,6 +81,20 @@ enum CallChoice {
 struct Choices {
     is_late: bool,
     has_call_result: bool,
+    may_have_arrived: bool,
+    overridable: Option<OverridableGate>,
+}
+
+impl Choices {
+    async fn of(live: &Live, id: MessageId) -> Result<Self, StoreError> {
+        let kinds = inspect::gate_kinds(&live.store, &[id]).await?;
+        Ok(Self {
+            is_late: kinds.all(id).contains(&GateKind::LateArrival),
+            has_call_result: inspect::calls::of(&live.store, &[id]).await?.values().any(|call| call.has_succeeded()),
+            may_have_arrived: !operator::may_have_arrived(&live.store, &[id]).await?.is_empty(),
+            overridable: kinds.all(id).iter().copied().find_map(OverridableGate::of),
+        })
+    }
 }
 
 /// Browsers submit every line break as CRLF.
@@ -109,7 +128,10 @@ impl Form {
     }
 
     fn digest(&self) -> String {
-        digest(&format!("{:?}", (self.edited(), self.repair(), self.out_of_order, self.call)))
+        digest(&format!(
+            "{:?}",
+            (self.edited(), self.repair(), self.out_of_order, self.call, self.not_delivered, &self.overridden)
+        ))
     }
 
     /// The payload and headers, where they were edited. What was not stays as it is, byte for byte.
@@ -183,6 +205,18 @@ impl Form {
                     }
                 }
                 @if choices.is_late { (out_of_order(self.out_of_order)) }
+                @if choices.may_have_arrived {
+                    label.choice {
+                        input type="checkbox" name="not_delivered" value="true" checked[self.not_delivered];
+                        span { "No consumer and no queue has the original (" code { "--not-delivered" } ")" }
+                    }
+                }
+                @if let Some(kind) = choices.overridable.map(|gate| gate.kind().code()) {
+                    label.choice {
+                        input type="checkbox" name="overridden" value=(kind) checked[self.overridden == kind];
+                        span { "Apply it, although that can repeat an effect (" code { "--override " (kind) } ")" }
+                    }
+                }
                 @if choices.has_call_result { (self.call_choice()) }
                 (reason(&self.reason))
                 @if let Some(reviewed) = reviewed {
@@ -207,7 +241,7 @@ pub(crate) async fn submit(
     Params(seen): Params<Seen>,
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
-    let live = app.writable(&seen.outbox)?;
+    let live = app.operable(&seen.outbox)?;
 
     let (payload, headers) = form.edited();
     let removed = form.removed_headers();
@@ -218,10 +252,7 @@ pub(crate) async fn submit(
         return Ok(command(&live, &seen, &form, contents).flag("apply-again", is_refused).into_response());
     }
 
-    let choices = Choices {
-        is_late: inspect::gate_kinds(&live.store, &[seen.id]).await?.all(seen.id).contains(&GateKind::LateArrival),
-        has_call_result: inspect::calls::of(&live.store, &[seen.id]).await?.values().any(|call| call.has_succeeded()),
-    };
+    let choices = Choices::of(&live, seen.id).await?;
     let (action, Preview { moved, reordered }) = match validate(&live, &user, &seen, &form, contents, is_refused).await
     {
         Ok(valid) => valid,
@@ -240,13 +271,11 @@ pub(crate) async fn submit(
 
     // The diff discloses the old contents, so it is audited like any view.
     let old = Form::of(&operator::view(&live.store, seen.id, &user.name).await?);
-    let risk = action.foreseen_risk(&live.store, seen.id).await?;
     let overrides = overrides(&live.store, action.resolution(), &[seen.id], |_| reordered.is_some()).await?;
 
     let review = html! {
         (notice(Tone::Good, &html! { "The new contents are valid. Nothing has changed yet." }))
         @for it in &overrides { (notice(Tone::Bad, &html! { span { (prose(&override_warning(it))) } })) }
-        @if let Some(risk) = risk { (notice(Tone::Warning, &html! { span { "Note that " (prose(&risk.to_string())) "." } })) }
         section.card {
             h2 { "Changes" }
             @if let Some(payload) = &payload {
@@ -288,6 +317,8 @@ async fn validate<'a>(
     let action = build(contents, form.repair(), user.name.as_str(), extract::reason(&form.reason)?)?;
     let action = if applies_again { action.applying_again() } else { action };
     let action = if form.out_of_order { action.allowing_out_of_order() } else { action };
+    let action = if form.not_delivered { action.confirming_not_delivered() } else { action };
+    let action = OverridableGate::parse(&form.overridden).map_or(action, |gate| action.overriding(gate));
     let action = match form.call {
         Some(CallChoice::KeepResult) => action.deciding(CallDecision::KeepResult)?,
         Some(CallChoice::DiscardResult) => action.deciding(CallDecision::DiscardResult)?,
@@ -303,6 +334,8 @@ fn command(live: &Live, seen: &Seen, form: &Form, contents: NewContents<'_>) -> 
         .option("remove-header", contents.without_headers.first().map_or("", String::as_str))
         .flag("text", form.text)
         .flag("out-of-order", form.out_of_order)
+        .flag("not-delivered", form.not_delivered)
+        .option("override", &form.overridden)
         .flag("keep-result", form.call == Some(CallChoice::KeepResult))
         .flag("discard-result", form.call == Some(CallChoice::DiscardResult));
     let names = form.names().into_iter();

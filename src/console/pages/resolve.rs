@@ -30,10 +30,13 @@ use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::gate_kind::GateKind;
 use crate::operator::resolution::{Answer, AnswerError};
-use crate::operator::{Action, CallDecision, OperatorError, Risk, wait_until_sent};
+use crate::operator::{Action, CallDecision, OperatorError, OverridableGate, wait_until_sent};
 
 /// How long an action waits for the dispatcher, so that the next page shows the result.
 const RESULT_WAIT: Duration = Duration::from_secs(2);
+
+/// The action of a retry that overrides the kind of gate which its form names.
+const OVERRIDE: &str = "override";
 
 /// The failure that a page showed. It is part of each form's address.
 #[derive(Deserialize)]
@@ -85,8 +88,6 @@ impl Seen {
 pub(crate) enum Outcome {
     Retried,
     Replaced,
-    /// Replaced, with [`Risk::Deduplicated`].
-    Risky,
     Skipped,
 }
 
@@ -102,7 +103,7 @@ impl Outcome {
                 );
             }
             Self::Retried => "It was retried",
-            Self::Replaced | Self::Risky => "It was replaced",
+            Self::Replaced => "It was replaced",
         };
         html! {
             @match row.status {
@@ -111,7 +112,6 @@ impl Outcome {
                 _ if has_failed => (notice(Tone::Bad, &html! { (done) ", but has failed again." })),
                 _ => (notice(Tone::Neutral, &html! { (done) ", and is not delivered yet. Reload to see the result." })),
             }
-            @if matches!(self, Self::Risky) { (notice(Tone::Warning, &html! { span { "Note that " (prose(&Risk::Deduplicated.to_string())) "." } })) }
         }
     }
 }
@@ -120,6 +120,7 @@ impl Outcome {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Form {
     action: String,
+    kind: String,
     reason: String,
     /// What a call has returned, as JSON.
     result: String,
@@ -143,6 +144,9 @@ pub(super) fn forms(
                 input type="hidden" name="action" value=(action);
                 @if action == "supply-result" {
                     label.wide { span { "The call's return value, as JSON" } textarea name="result" rows="4" spellcheck="false" required {} }
+                }
+                @if let Some(kind) = blocked.and_then(|head| head.kind).filter(|_| action == OVERRIDE) {
+                    input type="hidden" name="kind" value=(kind.code());
                 }
                 (reason(""))
                 (buttons(label, class))
@@ -201,8 +205,11 @@ fn decision(kind: GateKind, form: impl Fn(&str, &str, &str) -> Markup) -> Markup
         GateKind::InvalidContent => ("Retry this message", html! {}),
         GateKind::RefusedButRecorded => ("The effect is missing", form("again", "Apply again", class)),
         GateKind::KeyExpired => ("The provider has not executed it", form("not-executed", "Call again", class)),
-        GateKind::ChangedReplay => ("The new version stands", form("retry", "Apply it too", class)),
+        GateKind::ChangedReplay => ("The new version stands", form(OVERRIDE, "Apply it too", class)),
         GateKind::LateArrival => ("Restore the order", form("reorder", "Review", "primary")),
+        _ if OverridableGate::of(kind).is_some() => {
+            ("You have checked your data", form(OVERRIDE, "Retry anyway", class))
+        }
         _ => ("Retry this message", form("retry", "Retry", class)),
     };
     html! {
@@ -229,7 +236,7 @@ pub(crate) async fn submit(
     Params(seen): Params<Seen>,
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
-    let live = app.writable(&seen.outbox)?;
+    let live = if form.action == "retry" { app.writable(&seen.outbox) } else { app.operable(&seen.outbox) }?;
     let action = match form.action.as_str() {
         "reorder" => return retry_late(&app, live, user, &seen, &form, false).await,
         "out-of-order" => return retry_late(&app, live, user, &seen, &form, true).await,
@@ -249,6 +256,14 @@ pub(crate) async fn submit(
         "not-executed" if form.copy => {
             let command = Command::for_message(&live, "retry", seen.id).flag("not-executed", true);
             return Ok(command.reason(&form.reason).into_response());
+        }
+        OVERRIDE if form.copy => {
+            let command = Command::for_message(&live, "retry", seen.id).option("override", &form.kind);
+            return Ok(command.reason(&form.reason).into_response());
+        }
+        OVERRIDE => {
+            let gate = OverridableGate::parse(&form.kind).map_err(Failure::invalid)?;
+            Action::retry(&user.name, Some(extract::reason(&form.reason)?)).overriding(gate)
         }
         "not-executed" => {
             Action::retry(&user.name, Some(extract::reason(&form.reason)?)).deciding(CallDecision::NotExecuted)?
@@ -305,11 +320,10 @@ pub(super) async fn apply(live: &Live, seen: &Seen, action: Action<'_>) -> Resul
         let _shown_next = wait_until_sent(&live.store, id, RESULT_WAIT).await;
     }
     live.changed();
-    let outcome = match (action.resolution(), applied.risk) {
-        (Answer::Skip, _) => "skipped",
-        (Answer::Retry, _) => "retried",
-        (_, Some(Risk::Deduplicated)) => "risky",
-        _ => "replaced",
+    let outcome = match action.resolution() {
+        Answer::Skip => "skipped",
+        Answer::Retry => "retried",
+        Answer::Replace(_) | Answer::ReplaceContents(_) => "replaced",
     };
     Ok(Redirect::to(&format!("{}&done={outcome}", message_href(&live.name, id))))
 }
