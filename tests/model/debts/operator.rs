@@ -2,7 +2,7 @@
 
 use super::rule::Rule;
 use super::scenario::{Event, Joins, Program};
-use super::state::{Cursor, MAIL, Outbox, PAYMENTS, Payer, Record, Restore, State};
+use super::state::{Consumer, Cursor, MAIL, Outbox, PAYMENTS, Payer, Record, Restore, State};
 use super::system::System;
 use crate::ids::Ids;
 
@@ -128,7 +128,10 @@ pub(super) fn take(system: &System, state: &mut State, step: Step) {
             state.outbox.route_leases[by] = true;
         }
         Step::LeaseWithoutMail { by } => {
-            if consumer.record == Record::Routed {
+            if system.scenario.mail_joins == Joins::ByLease && !consumer.is_behind {
+                *consumer = Consumer::default();
+                inbox.meant = Ids::NONE;
+            } else if consumer.record == Record::Routed {
                 consumer.record = Record::Unrouted;
                 consumer.is_behind |= system.has(Rule::LeavingMarksBehind);
                 if consumer.unlisted.is_none() || !system.has(Rule::LeavingKeepsUnlisted) {

@@ -18,7 +18,7 @@ pub(super) enum Joins {
     Before,
     /// `outbox consumer add`, with all retained messages.
     WithHistory,
-    /// It appears on a leased route, without an operator.
+    /// It appears on a leased route. If it leaves while it is not behind, an operator removes it at once.
     ByLease,
 }
 
