@@ -28,8 +28,8 @@ fn actions() -> [Action<'static>; 4] {
     repair.event_type = Some("other");
     [
         Action::retry("ann", None),
-        Action::replace(contents, "ann", "why").unwrap(),
-        Action::repair(contents, repair, "ann", "why").unwrap(),
+        Action::replace(contents, "ann", "why").unwrap().confirming_not_delivered(),
+        Action::repair(contents, repair, "ann", "why").unwrap().confirming_not_delivered(),
         Action::skip("ann", "why"),
     ]
 }
