@@ -1,5 +1,35 @@
 -- Lets an inbox wait for the predecessor that a message names. It rewrites no table.
 
+-- From schema 59 on, a database that has moved neither sends nor receives. This block asks beforehand, so that
+-- an upgrade does not stop the delivery. Like the next one, it changes nothing, and works on every released schema.
+DO $has_not_moved$
+DECLARE
+    is_used boolean;
+    evidence text;
+BEGIN
+    IF to_regclass('outbox_identity') IS NULL THEN
+        RETURN;
+    ELSIF NOT EXISTS (SELECT FROM outbox_identity AS i WHERE i.location <> outbox_location()) THEN
+        RETURN;
+    END IF;
+
+    is_used := EXISTS (SELECT FROM outbox AS o WHERE o.lease_version > 0)
+        OR EXISTS (SELECT FROM outbox_destination AS d WHERE d.kind = 'dispatcher');
+    FOREACH evidence IN ARRAY ARRAY['outbox_received', 'outbox_received_expired', 'outbox_purge_bound'] LOOP
+        CONTINUE WHEN is_used OR to_regclass(evidence) IS NULL;
+        EXECUTE format('SELECT EXISTS (SELECT FROM %I)', evidence) INTO is_used;
+    END LOOP;
+
+    IF is_used THEN
+        RAISE EXCEPTION 'schema % was restored, upgraded or copied from another database, and would pause after this '
+            'upgrade. If this is the original, run `outbox source --keep --reason TEXT`. If it is a copy, run '
+            '`outbox source --renew --reason TEXT`. Then migrate again',
+            (SELECT relnamespace::regnamespace FROM pg_class WHERE oid = 'outbox'::regclass)
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+END
+$has_not_moved$;
+
 -- The link to the predecessor takes an attribute and 512 bytes of each ordered message, and a handler's
 -- message is now refused if it has no room for outbox-cause. This block stops the upgrade while a
 -- producer would fail for that. It changes nothing, and works on every released schema, so

@@ -39,12 +39,13 @@ use self::publish::{Observer, PublishStage};
 use self::shared::{RunMode, SharedState};
 use self::tasks::inversions::InversionCheck;
 use self::tasks::recovery::LostClaims;
-use self::tasks::route_lease::RouteKeeper;
+use self::tasks::route_lease::{RouteKeeper, Sender};
 use self::tasks::{Loops, bounds};
 use self::wakeup::Wakeup;
 use crate::link::Linker;
 use crate::model::config::{ConfigError, DispatcherConfig, DispatcherSettings, MIN_CONNECTIONS};
 use crate::publisher::{Destination, Publisher};
+use crate::registry::identity::aws_address;
 use crate::store::Store;
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics;
@@ -79,6 +80,7 @@ pub struct Dispatcher<P> {
     publisher: P,
     settings: DispatcherSettings,
     health: Health,
+    sender: Sender,
     source_queues: Vec<Destination>,
     application: Arc<Application>,
     observer: Option<Observer>,
@@ -187,7 +189,9 @@ impl<P: Publisher> Dispatcher<P> {
             return Err(ConfigError::Connections(connections));
         }
 
+        let source = publisher.source_name().map(str::to_owned);
         Ok(Self {
+            sender: Sender { source, addresses: destinations.iter().filter_map(aws_address).collect() },
             name: Scope::active().map_or_else(|| MetricsName::Derived(Label::of(&store)), MetricsName::Given),
             store: store.with_query_timeout(),
             publisher,
@@ -209,6 +213,11 @@ impl<P: Publisher> Dispatcher<P> {
     #[must_use]
     pub fn name(self, name: &str) -> Self {
         Self { name: MetricsName::Given(Scope::of_part(name, None)), ..self }
+    }
+
+    /// For a caller that knows more than the publisher says: the source of a handler, or the cluster of a topic.
+    pub(crate) fn sending_as(self, sender: Sender) -> Self {
+        Self { sender, ..self }
     }
 
     /// With `Some`, an application and the program divide the outbox. This dispatcher then leaves these
@@ -317,6 +326,7 @@ impl<P: Publisher> Dispatcher<P> {
         let linked_routes = routes.iter().filter(|(_, to)| self.publisher.sends_links(to)).cloned().collect();
         let linker = source.map(|source| Linker::new(source, linked_routes, config.lease)).unwrap_or_default();
         let routes = RouteKeeper::new(store.clone(), config, routes, source, &self.source_queues, Arc::clone(&wakeup))
+            .sending_as(self.sender.clone())
             .of_application(&self.application)
             .knowing_debts(self.inboxes.is_some())
             .leaving(self.left_types.clone());

@@ -11,6 +11,7 @@
 //!
 //! [`Host`](host::Host) has the differences between the program and a service.
 
+pub(crate) mod addresses;
 pub(crate) mod checks;
 pub(crate) mod consumers;
 pub(crate) mod host;

@@ -38,6 +38,7 @@ mod history;
 pub(crate) mod inbox;
 mod index;
 pub(crate) mod install;
+pub(crate) mod pause;
 mod roles;
 #[cfg(feature = "config-file")]
 pub(crate) mod row_security;
@@ -59,7 +60,7 @@ pub(crate) use roles::RoleSet;
 pub(crate) use roles::{Standing, extend_roles, responder_statement, standing};
 #[cfg(feature = "config-file")]
 pub(crate) use script::{Membership, grant_memberships};
-pub(crate) use source::{check_identity, set_source, source};
+pub(crate) use source::{check_identity, own_source, set_source, source};
 
 pub use install::create_consumer;
 pub use roles::{InvalidRolePrefix, RolePrefix, RolesError, grant_roles};
@@ -246,7 +247,7 @@ async fn apply(pool: &PgPool, from: &mut i64) -> Result<(), SqlxMigrateError> {
             *from = history::restore(&own).await?.unwrap_or(0);
             history::create(&own).await?;
         }
-        history::check_producers(&own, *from).await?;
+        history::check_preconditions(&own, *from).await?;
         history::migrator(*from == 0).run(&own).await
     }
     .await;

@@ -27,6 +27,7 @@ pub(super) fn requirement(command: &Command) -> Option<&'static str> {
             "this command needs the reader role, and with --repair the operator role and an inbox's receiver role"
         }
         Command::Restore(_) => "this command needs the operator role, and an inbox's receiver role",
+        Command::Source(_) => "--keep needs the operator role, and any other change the owner of the tables",
         Command::Purge(_) => "this command needs the housekeeper role",
         Command::Enqueue(_) => "this command needs the producer role",
         _ => return None,

@@ -225,7 +225,7 @@ impl<F> Handler<F> {
             function,
             function_type: PhantomData,
             error_hook: None,
-            source: schema::source(inbox).await?,
+            source: schema::own_source(inbox).await?,
             applier: Applier::new(&schema),
             publish_timeout,
             sharing: Sharing::Nothing,

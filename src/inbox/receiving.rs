@@ -55,15 +55,29 @@ impl Pause {
     /// Waits after a failure. Returns whether to retry, which a stopping receiver does not.
     pub(crate) async fn after(&mut self, step: &'static str, error: InboundError) -> Result<bool, ReceiverError> {
         let retries = self.report(step, error)?;
-        let wait = tokio::time::sleep(BACKOFF.full_jitter(retries));
-        Ok(self.stop.run_until_cancelled(wait).await.is_some())
+        Ok(self.wait(retries).await)
     }
 
-    /// Reports a failure without waiting. Returns how often it was retried.
+    /// Reports a failed request to the broker without waiting. Returns how often it was retried.
     pub(crate) fn report(&mut self, step: &'static str, error: InboundError) -> Result<u32, ReceiverError> {
+        let retries = self.count(step, &error)?;
+        self.pulse.report_of_broker(if error.is_transient { Obstacle::Outage } else { Obstacle::Rejected(error.text) });
+        Ok(retries)
+    }
+
+    /// Like [`after`](Self::after), for a failed statement.
+    pub(crate) async fn after_store(&mut self, error: StoreError) -> Result<bool, ReceiverError> {
+        let obstacle = Obstacle::from(&error);
+        let error = InboundError { text: error.to_string(), is_transient: matches!(obstacle, Obstacle::Outage) };
+        let retries = self.count(STORE_STEP, &error)?;
+        self.pulse.report(Some(obstacle));
+        Ok(self.wait(retries).await)
+    }
+
+    fn count(&mut self, step: &'static str, error: &InboundError) -> Result<u32, ReceiverError> {
         metrics::receive_failed(step);
         if self.is_drain && !error.is_transient {
-            return Err(ReceiverError::Blocked(error.text));
+            return Err(ReceiverError::Blocked(error.text.clone()));
         }
 
         let retries = self.failing.map_or(0, |(_, retries)| retries.saturating_add(1));
@@ -71,19 +85,11 @@ impl Pause {
             metrics::receivers_paused().increment(1);
         }
         repeated!(target: LOG, self.logged, warn, step, error = error.text, "receiving is paused; retrying");
-
-        let obstacle = if error.is_transient { Obstacle::Outage } else { Obstacle::Rejected(error.text) };
-        if step == STORE_STEP {
-            self.pulse.report(Some(obstacle));
-        } else {
-            self.pulse.report_of_broker(obstacle);
-        }
         Ok(retries)
     }
 
-    pub(crate) async fn after_store(&mut self, error: StoreError) -> Result<bool, ReceiverError> {
-        let is_transient = matches!(Obstacle::from(&error), Obstacle::Outage);
-        self.after(STORE_STEP, InboundError { text: error.to_string(), is_transient }).await
+    async fn wait(&self, retries: u32) -> bool {
+        self.stop.run_until_cancelled(tokio::time::sleep(BACKOFF.full_jitter(retries))).await.is_some()
     }
 
     /// Ends the pause if this step caused it.

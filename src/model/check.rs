@@ -20,6 +20,7 @@ pub(crate) const DRIFT: &str = "schema drift";
 pub(crate) const ADOPTION: &str = "adoption";
 pub(crate) const COMPACTION: &str = "compaction";
 pub(crate) const STATEMENTS: &str = "statements";
+pub(crate) const PAUSE: &str = "pause";
 
 /// What [`Store::repair`](crate::Store::repair) did about schema drift.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -95,7 +96,8 @@ impl Check {
     #[must_use]
     #[doc(hidden)]
     pub fn strict(self) -> Self {
-        let is_broken = self.state == State::Warning && [ADOPTION, COMPACTION, DRIFT, STATEMENTS].contains(&self.name);
+        let is_broken =
+            self.state == State::Warning && [ADOPTION, COMPACTION, DRIFT, PAUSE, STATEMENTS].contains(&self.name);
         if is_broken { Self { state: State::Problem, ..self } } else { self }
     }
 

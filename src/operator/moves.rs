@@ -38,7 +38,7 @@ pub enum MoveError {
     /// SQS could not tell the two apart.
     #[error(
         "both shards have the source {0}: check that the URLs name two outboxes; if one is a copy of the other, run \
-         `outbox source --renew --reason TEXT` on it"
+         `outbox source --renew --share-queues --reason TEXT` on it"
     )]
     SameSource(String),
     /// Only a receiver writes to an inbox.

@@ -11,17 +11,21 @@ pub(crate) const ANY_WEBHOOK: &str = "a webhook";
 
 /// It is the same for one queue behind any endpoint, and differs between regions and accounts.
 pub(crate) fn identity(destination: &Destination) -> String {
-    let (name, label) = (destination.as_str(), destination.label());
     // A handler has finished when it responds, so a change of handler cannot reorder.
-    if Kind::Webhook.matches(label) {
+    if Kind::Webhook.matches(destination.label()) {
         return ANY_WEBHOOK.to_owned();
     }
+    aws_address(destination).unwrap_or_else(|| destination.label().to_owned())
+}
+
+/// `None` unless it is an SQS queue or an SNS topic.
+pub(crate) fn aws_address(destination: &Destination) -> Option<String> {
+    let name = destination.as_str();
     #[cfg(feature = "sqs")]
-    if let Ok(url) = crate::transport::sqs::url::QueueUrl::parse(name) {
-        let parts = [url.region().filter(|_| url.is_at_aws()), name.rsplit('/').nth(1), Some(label)];
-        return parts.into_iter().flatten().collect::<Vec<_>>().join("/");
+    if let Some(address) = crate::transport::sqs::url::address(name) {
+        return Some(address);
     }
-    if Kind::Sns.matches(name) { name } else { label }.to_owned()
+    Kind::Sns.matches(name).then(|| name.to_owned())
 }
 
 #[cfg(all(test, feature = "sqs"))]

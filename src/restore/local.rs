@@ -10,7 +10,6 @@ use super::report::{Decision, Kind, SchemaReport, Topic};
 use super::request::{Mandate, Request};
 use crate::model::locator::Locator;
 use crate::schema::SchemaError;
-use crate::schema::source::NewSource;
 use crate::store::{Login, Store, StoreError, failed};
 use crate::{inbox, inspect, operator, schema};
 
@@ -33,8 +32,6 @@ pub(super) struct Local {
     pub(super) senders: Vec<Sender>,
     /// An outbox takes all types.
     pub(super) list: RestoredList,
-    /// The source was set in another database, and only the owner may confirm it.
-    lacks_owner: bool,
     /// Whether a handler applies its messages, and so can enqueue replays.
     pub(super) has_handler: bool,
 }
@@ -58,7 +55,6 @@ pub(super) struct Schema {
 pub(super) struct Privileges {
     pub(super) is_operator: bool,
     is_receiver: bool,
-    may_keep_source: bool,
 }
 
 pub(super) async fn schemas(store: &Store) -> Result<Vec<Schema>, StoreError> {
@@ -164,7 +160,7 @@ impl Local {
             source: schema::source(&store).await.map_err(at(&subject))?,
             schema: name,
             kind,
-            confirms_source: has_moved && privileges.may_keep_source,
+            confirms_source: has_moved,
             next_id: None,
             is_backfilled: None,
         };
@@ -177,7 +173,6 @@ impl Local {
             report,
             senders: Vec::new(),
             list,
-            lacks_owner: has_moved && !privileges.may_keep_source,
         })
     }
 
@@ -225,7 +220,7 @@ impl Local {
         let recovered = operator::recover(&self.store, by, Some(reason)).await.map_err(at(&self.subject))?;
         self.report.next_id = Some(recovered.next_id);
         if self.report.confirms_source {
-            schema::set_source(&self.store, NewSource::Keep, by, reason).await.map_err(at(&self.subject))?;
+            schema::source::confirm_original(&self.store, None, by, reason).await.map_err(at(&self.subject))?;
         }
         let untried = recovered.untried.first_id.zip(recovered.untried.last_id).filter(|_| !self.is_inbox());
         Ok(untried.map(|(first, last)| {
@@ -242,18 +237,11 @@ impl Local {
     pub(super) async fn decisions(&self) -> Result<Vec<Decision>, RestoreError> {
         let ids = inspect::check_ids(&self.store, self.report.next_id.unwrap_or(0)).await;
         let ids = ids.map(|check| Decision::new(Topic::Ids, &self.subject, check.finding));
-        let source = self.lacks_owner.then(|| {
-            let text = format!(
-                "only the owner of its tables may confirm its source: as that role, run {}",
-                self.locator.command("source --keep --reason TEXT")
-            );
-            Decision::new(Topic::Source, &self.subject, text)
-        });
         let gaps = inbox::gaps::gaps(&self.store).await.map_err(at(&self.subject))?.into_iter().map(|gap| {
             let text = format!("records may have left {} unread: see {}", gap.source, self.locator.command("status"));
             Decision::new(Topic::Gap, &self.subject, text)
         });
-        Ok(ids.into_iter().chain(source).chain(gaps).collect())
+        Ok(ids.into_iter().chain(gaps).collect())
     }
 
     /// Whether a message is still to be handled or sent.

@@ -122,7 +122,6 @@ impl Action {
 #[serde(into = "&str")]
 pub(crate) enum Topic {
     Ids,
-    Source,
     NoInbox,
     NoProducer,
     ForeignSource,
@@ -151,7 +150,7 @@ impl Topic {
             }
             Self::NoInbox | Self::ForeignSource | Self::Gap | Self::Unknown | Self::Ids => Action::Repair,
             Self::Late | Self::Gated | Self::Unapplied => Action::Review,
-            Self::Held | Self::Source | Self::Gone => Action::Run,
+            Self::Held | Self::Gone => Action::Run,
             Self::Missing | Self::Unsent | Self::Replaying => Action::Wait,
         }
     }
@@ -166,7 +165,6 @@ impl From<Topic> for &str {
     fn from(topic: Topic) -> Self {
         match topic {
             Topic::Ids => "ids",
-            Topic::Source => "source",
             Topic::NoInbox => "no_inbox",
             Topic::NoProducer => "no_producer",
             Topic::ForeignSource => "foreign_source",

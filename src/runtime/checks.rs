@@ -190,6 +190,7 @@ impl Setup {
         }
         if has_no_problem(&checks) {
             checks.push(schema::check_identity(&store, self.source.as_deref()).await);
+            checks.extend(schema::pause::check(&store, self.source.as_deref(), &self.addresses()).await);
             checks.extend(self.check_other_dispatchers(&store).await);
             checks.extend(self.check_event_types(&store).await);
         }

@@ -10,6 +10,7 @@ use super::receivers::{self, Receiver};
 use super::setup::{DeliveryTarget, Setup};
 use super::start::{Opened, PAUSE, StartupFailed, Waiting};
 use crate::dispatcher::application::Application;
+use crate::dispatcher::tasks::route_lease::Sender;
 use crate::dispatcher::{Dispatcher, DispatcherError, Summary, maintain};
 use crate::inbox::receiving::ReceiverError;
 use crate::inbox::{Received, discards};
@@ -101,7 +102,7 @@ impl Part {
         }
         let config = settings.config.clone();
         let dispatcher =
-            if has_clients { Some(Box::new(dispatcher(&setup, &connections, settings).await?)) } else { None };
+            if has_clients { Some(Box::new(dispatcher(&setup, &connections, source, settings).await?)) } else { None };
 
         let health = dispatcher.as_deref().map(Dispatcher::health).unwrap_or_default();
         if setup.host.service().is_some() {
@@ -171,12 +172,14 @@ impl Part {
 async fn dispatcher(
     setup: &Setup,
     Connections { store, clients }: &Connections,
+    source: &str,
     settings: DispatcherSettings,
 ) -> Result<Dispatcher<Clients>, StartupFailed> {
     let left_types = setup.left_types(store).await.map_err(|error| StartupFailed::because(Cause::Database, &error))?;
     let dispatcher = Dispatcher::with_settings(store.clone(), clients.clone(), settings)
         .map_err(|error| StartupFailed::because(Cause::Usage, &error))?
         .with_inboxes(clients.find())
+        .sending_as(Sender { source: Some(source.to_owned()), addresses: setup.destination_addresses() })
         .sharing_outbox(left_types)
         .source_queues(setup.source_queues());
 

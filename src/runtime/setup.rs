@@ -66,7 +66,6 @@ pub(crate) enum Inflow {
     Queues(Queues),
     Topics {
         /// `None` if its options are invalid.
-        #[cfg_attr(not(feature = "kafka"), allow(dead_code, reason = "only the client reads it"))]
         cluster: Option<Box<Cluster>>,
         subscription: Subscription,
     },

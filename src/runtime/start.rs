@@ -13,6 +13,7 @@ use crate::display::sentence::safe;
 use crate::display::suggestion::completed;
 use crate::model::backoff::Backoff;
 use crate::model::check::{Check, State};
+use crate::schema;
 use crate::store::Store;
 
 /// The released log target.
@@ -46,13 +47,18 @@ pub(crate) struct Opened {
 }
 
 impl Opened {
-    /// Logs the remaining findings of a database that has passed.
-    async fn after_checks(setup: &Setup, (store, source): (Store, String), checks: &[Check]) -> Self {
+    /// Settles the source of a database that has passed, and logs the remaining findings.
+    async fn after_checks(setup: &Setup, store: Store, checks: &[Check]) -> Result<Self, StartupFailed> {
+        let source = match &setup.source {
+            Some(source) => source.clone(),
+            None => schema::own_source(&store).await.map_err(|error| StartupFailed::because(Cause::Database, &error))?,
+        };
+
         setup.host.warn_of(checks);
         setup.host.warn_of(&Box::pin(consumer_checks(setup, &store)).await);
         setup.host.warn_of(&Box::pin(protection_checks(setup, &store)).await);
         store.spare_connections();
-        Self { store, source }
+        Ok(Self { store, source })
     }
 }
 
@@ -60,8 +66,8 @@ impl Opened {
 pub(crate) async fn if_all_is_well(setup: &Setup) -> Result<Opened, StartupFailed> {
     let checked = Box::pin(setup.check()).await;
     let found = problems(&checked.checks);
-    if let Some(opened) = checked.opened.filter(|_| found.is_empty()) {
-        return Ok(Opened::after_checks(setup, opened, &checked.checks).await);
+    if let Some((store, _)) = checked.opened.filter(|_| found.is_empty()) {
+        return Opened::after_checks(setup, store, &checked.checks).await;
     }
 
     let usage_errors = problems(&setup.check_settings()).len() + usize::from(checked.refusal == Some(Cause::Usage));
@@ -74,8 +80,8 @@ pub(crate) async fn once(setup: &Setup) -> Result<Opened, StartupFailed> {
     let checked = Box::pin(setup.check_database()).await;
     let mut checks = [setup.check_settings(), checked.checks].concat();
     let mut found = problems(&checks);
-    if let Some(opened) = checked.opened.filter(|_| found.is_empty()) {
-        return Ok(Opened::after_checks(setup, opened, &checks).await);
+    if let Some((store, _)) = checked.opened.filter(|_| found.is_empty()) {
+        return Opened::after_checks(setup, store, &checks).await;
     }
 
     checks.retain(|check| check.state != State::Problem);
@@ -105,11 +111,11 @@ pub(crate) async fn with_retries(setup: &Setup, waiting: &mut Waiting<'_>) -> Re
         let checked = Box::pin(setup.check_database()).await;
         let found = problems(&checked.checks);
         match (checked.opened, found.first()) {
-            (Some(opened), None) => {
+            (Some((store, _)), None) => {
                 waiting.on(None);
                 (waiting.report)(Some("the destinations have not responded yet".into()));
                 let checks = [setup.check_settings(), checked.checks].concat();
-                return Ok(Opened::after_checks(setup, opened, &checks).await);
+                return Opened::after_checks(setup, store, &checks).await;
             }
             _ if checked.is_newer || checked.refusal == Some(Cause::Usage) => {
                 return Err(StartupFailed { problems: found, cause: checked.refusal.unwrap_or(Cause::Other) });

@@ -32,11 +32,11 @@ pub(super) const KEEPS_SOURCE: i64 = 43;
 /// Follows migration [`STORES_SOURCE`], but only in a new installation, for which no program has computed one.
 pub(super) const DRAW_SOURCE: &str = include_str!("history/draw_source.sql");
 
-/// The migration that lowers the limits of a message, and the quotes of its block that checks them.
-const LOWERS_LIMITS: i64 = 53;
-const PRODUCERS_FIT: &str = "$producers_fit$";
+/// The migration that can refuse an upgrade, and the quotes of the blocks that do so.
+const HAS_PRECONDITIONS: i64 = 53;
+const PRECONDITIONS: [&str; 2] = ["$has_not_moved$", "$producers_fit$"];
 
-/// The first released schema, which has all that this block reads.
+/// The first released schema, which has all that those blocks read.
 const FIRST_RELEASED: i64 = 11;
 
 /// The migration files.
@@ -57,18 +57,21 @@ pub(super) fn migrator(is_new: bool) -> Migrator {
     migrator
 }
 
-/// Each migration commits by itself. So where others precede [`LOWERS_LIMITS`], its check runs ahead of
+/// Each migration commits by itself. So where others precede [`HAS_PRECONDITIONS`], its checks run ahead of
 /// them, and a refused upgrade leaves the schema that the running release has.
-pub(super) async fn check_producers(pool: &PgPool, installed: i64) -> Result<(), MigrateError> {
-    if !(FIRST_RELEASED..LOWERS_LIMITS - 1).contains(&installed) {
+pub(super) async fn check_preconditions(pool: &PgPool, installed: i64) -> Result<(), MigrateError> {
+    if !(FIRST_RELEASED..HAS_PRECONDITIONS - 1).contains(&installed) {
         return Ok(());
     }
 
     let files = files();
-    let migration = files.iter().find(|file| file.version == LOWERS_LIMITS).expect("no migration is ever deleted");
-    let block = migration.sql.as_str().split(PRODUCERS_FIT).nth(1).expect("no migration is ever edited");
-    let checked = pool.execute(AssertSqlSafe(format!("DO {PRODUCERS_FIT}{block}{PRODUCERS_FIT}"))).await;
-    checked.map(drop).map_err(|error| MigrateError::ExecuteMigration(error, LOWERS_LIMITS))
+    let migration = files.iter().find(|file| file.version == HAS_PRECONDITIONS).expect("no migration is ever deleted");
+    for quote in PRECONDITIONS {
+        let block = migration.sql.as_str().split(quote).nth(1).expect("no migration is ever edited");
+        let checked = pool.execute(AssertSqlSafe(format!("DO {quote}{block}{quote}"))).await;
+        checked.map_err(|error| MigrateError::ExecuteMigration(error, HAS_PRECONDITIONS))?;
+    }
+    Ok(())
 }
 
 /// Whether exactly these files are applied, so that the migrator would neither change nor reject anything.

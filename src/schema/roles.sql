@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 58 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 59 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -22,7 +22,7 @@ BEGIN
                       outbox_discard, outbox_subscription, outbox_direct_consumer, outbox_direct_route, outbox_debt,
                       outbox_repeat, outbox_unhandled, outbox_purge_bound, outbox_watermark, outbox_schedule,
                       outbox_reordered, outbox_absent, outbox_wait, outbox_reading, outbox_call, outbox_remote_type,
-                      outbox_restore, outbox_service
+                      outbox_restore, outbox_service, outbox_queue
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -177,7 +177,7 @@ BEGIN
                 'to create it as a member of outbox_reader, and run this again';
             RETURN;
     END;
-    IF (SELECT max(version) FROM outbox_migrations) <= 58 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 59 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_hold, outbox_replaced FROM outbox_responder;
     END IF;
     GRANT UPDATE (status, available_at, attempts, parked, died_at) ON outbox TO outbox_responder;
@@ -201,7 +201,7 @@ END
 $$;
 
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
-REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_debts,
+REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_debts, outbox_admit,
     outbox_admit_service, outbox_advance_ids, outbox_advance_positions, outbox_aggregate_is_owed,
     outbox_append_copy, outbox_apply, outbox_apply_admits_late, outbox_apply_again,
     outbox_apply_call, outbox_apply_check_predecessor, outbox_apply_check_wrapper,
@@ -212,56 +212,58 @@ REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_deb
     outbox_check_reader, outbox_classify, outbox_classify_by_age, outbox_classify_by_body,
     outbox_classify_by_id, outbox_classify_by_order, outbox_classify_kafka,
     outbox_classify_ordinary, outbox_classify_replay, outbox_compare, outbox_compare_done,
-    outbox_compat_incoming, outbox_compat_verdict, outbox_complete_rename, outbox_decide_call,
-    outbox_declare_remote_types, outbox_delete_replaced, outbox_effects, outbox_end_call,
-    outbox_end_catch_up, outbox_end_restore, outbox_enqueue_or_gate, outbox_erase, outbox_exclude,
-    outbox_failed_tries, outbox_fall_behind, outbox_follow_links, outbox_forget_routes,
-    outbox_forget_traits, outbox_guard_in_time, outbox_guard_insert, outbox_had_link_digested,
-    outbox_has_arrival, outbox_inbox_key, outbox_intact_since, outbox_is_behind_move,
-    outbox_is_untried, outbox_keep_identity, outbox_keep_schedule, outbox_knows_order,
-    outbox_lacking, outbox_lacks_predecessor, outbox_last_tried, outbox_lease_schedule,
-    outbox_leave_route, outbox_list_debts, outbox_lock_aggregates, outbox_lock_call,
-    outbox_lock_consumer, outbox_may_precede, outbox_move_refusal, outbox_new_message_insert,
-    outbox_note_answer, outbox_note_tries, outbox_note_watermark, outbox_other_server, outbox_owe,
-    outbox_owe_lost, outbox_owed, outbox_own_identity, outbox_parse, outbox_percent_decode,
-    outbox_percent_encode, outbox_place, outbox_place_next, outbox_protect_gate,
-    outbox_purge_records, outbox_purge_resends, outbox_raise_horizon, outbox_raise_ids,
-    outbox_read_watermark, outbox_recall_sources, outbox_receive, outbox_receive_alias,
-    outbox_receive_body, outbox_receive_by_body, outbox_receive_by_id, outbox_receive_event,
-    outbox_receive_is_behind_move, outbox_receive_json, outbox_receive_kafka, outbox_receive_lock,
-    outbox_receive_may_precede, outbox_receive_parse, outbox_receive_replay, outbox_receive_sources,
-    outbox_receive_unhandled_event, outbox_receive_verdict, outbox_record_cause,
-    outbox_record_failure, outbox_record_purge, outbox_record_reconciliation, outbox_record_routes,
-    outbox_record_service, outbox_recover, outbox_refusal, outbox_refused_gates,
-    outbox_remove_consumer, outbox_rename_consumer, outbox_reopen, outbox_reorder,
-    outbox_reorder_move, outbox_reorder_obstacle, outbox_reorder_plan, outbox_repair,
-    outbox_repaired, outbox_replay_digest, outbox_require_apply, outbox_require_apply_for,
-    outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle, outbox_route_reaches,
-    outbox_save_schedule, outbox_schedule_key, outbox_server_key, outbox_set_waiting,
-    outbox_start_reading, outbox_statement_sees_record, outbox_stop_waiting, outbox_store,
-    outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_event,
-    outbox_store_gate, outbox_store_insert, outbox_store_lock, outbox_store_lock_ids,
-    outbox_store_records, outbox_store_repeat, outbox_store_waits, outbox_stream,
-    outbox_suspend_consumer, outbox_test_request, outbox_truncate, outbox_unapplied,
-    outbox_unhandled_among, outbox_unordered, outbox_unskip, outbox_unskip_obstacle, outbox_wake,
-    outbox_with_cause, outbox_write_watermark FROM PUBLIC;
+    outbox_compat_incoming, outbox_compat_verdict, outbox_complete_rename, outbox_confirm_original,
+    outbox_decide_call, outbox_declare_remote_types, outbox_delete_replaced, outbox_effects,
+    outbox_end_call, outbox_end_catch_up, outbox_end_restore, outbox_enqueue_or_gate, outbox_erase,
+    outbox_exclude, outbox_failed_tries, outbox_fall_behind, outbox_follow_links,
+    outbox_forget_routes, outbox_forget_traits, outbox_guard_in_time, outbox_guard_insert,
+    outbox_had_link_digested, outbox_has_arrival, outbox_inbox_key, outbox_intact_since,
+    outbox_is_behind_move, outbox_is_untried, outbox_keep_identity, outbox_keep_schedule,
+    outbox_knows_order, outbox_lacking, outbox_lacks_predecessor, outbox_last_tried,
+    outbox_lease_schedule, outbox_leave_route, outbox_list_debts, outbox_lock_aggregates,
+    outbox_lock_call, outbox_lock_consumer, outbox_may_precede, outbox_move_refusal,
+    outbox_new_message_insert, outbox_note_answer, outbox_note_tries, outbox_note_watermark,
+    outbox_other_server, outbox_owe, outbox_owe_lost, outbox_owed, outbox_own_identity,
+    outbox_parse, outbox_percent_decode, outbox_percent_encode, outbox_place, outbox_place_next,
+    outbox_protect_gate, outbox_purge_records, outbox_purge_resends, outbox_raise_horizon,
+    outbox_raise_ids, outbox_read_watermark, outbox_recall_sources, outbox_receive,
+    outbox_receive_alias, outbox_receive_body, outbox_receive_by_body, outbox_receive_by_id,
+    outbox_receive_event, outbox_receive_is_behind_move, outbox_receive_json, outbox_receive_kafka,
+    outbox_receive_lock, outbox_receive_may_precede, outbox_receive_parse, outbox_receive_replay,
+    outbox_receive_sources, outbox_receive_unhandled_event, outbox_receive_verdict,
+    outbox_record_cause, outbox_record_failure, outbox_record_purge, outbox_record_reconciliation,
+    outbox_record_routes, outbox_record_service, outbox_recover, outbox_refusal,
+    outbox_refused_gates, outbox_remove_consumer, outbox_rename_consumer, outbox_reopen,
+    outbox_reorder, outbox_reorder_move, outbox_reorder_obstacle, outbox_reorder_plan,
+    outbox_repair, outbox_repaired, outbox_replay_digest, outbox_require_apply,
+    outbox_require_apply_for, outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle,
+    outbox_route_reaches, outbox_save_schedule, outbox_schedule_key, outbox_server_key,
+    outbox_set_waiting, outbox_settle_move, outbox_start_reading, outbox_statement_sees_record,
+    outbox_stop_waiting, outbox_store, outbox_store_admit, outbox_store_alias,
+    outbox_store_discards, outbox_store_event, outbox_store_gate, outbox_store_insert,
+    outbox_store_lock, outbox_store_lock_ids, outbox_store_records, outbox_store_repeat,
+    outbox_store_waits, outbox_stream, outbox_suspend_consumer, outbox_test_request,
+    outbox_truncate, outbox_unapplied, outbox_unhandled_among, outbox_unordered, outbox_unskip,
+    outbox_unskip_obstacle, outbox_wake, outbox_with_cause, outbox_write_watermark FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
-GRANT EXECUTE ON FUNCTION outbox_accept_server, outbox_admit_service, outbox_apply_lock,
-    outbox_await_restore, outbox_backfilled_from, outbox_begin_call, outbox_compare,
-    outbox_compare_done, outbox_declare_remote_types, outbox_effects, outbox_end_call,
-    outbox_end_catch_up, outbox_has_arrival, outbox_lease_schedule, outbox_list_debts,
-    outbox_note_answer, outbox_note_watermark, outbox_owe, outbox_owe_lost, outbox_owed,
-    outbox_place_next, outbox_raise_horizon, outbox_record_reconciliation, outbox_record_service,
-    outbox_refused_gates, outbox_requires_apply, outbox_save_schedule, outbox_suspend_consumer,
-    outbox_unapplied, outbox_unhandled_among, outbox_unskip_obstacle TO outbox_dispatcher;
-GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_apply_again,
-    outbox_apply_lock, outbox_begin_restore, outbox_decide_call, outbox_effects, outbox_end_restore,
-    outbox_erase, outbox_intact_since, outbox_lease_schedule, outbox_list_debts, outbox_owe,
-    outbox_owed, outbox_raise_ids, outbox_record_reconciliation, outbox_recover,
-    outbox_refused_gates, outbox_remove_consumer, outbox_rename_consumer, outbox_reorder,
-    outbox_repair, outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle,
-    outbox_save_schedule, outbox_stop_waiting, outbox_unapplied, outbox_unhandled_among,
-    outbox_unskip, outbox_unskip_obstacle, outbox_with_cause TO outbox_operator;
+GRANT EXECUTE ON FUNCTION outbox_accept_server, outbox_admit, outbox_admit_service,
+    outbox_apply_lock, outbox_await_restore, outbox_backfilled_from, outbox_begin_call,
+    outbox_compare, outbox_compare_done, outbox_declare_remote_types, outbox_effects,
+    outbox_end_call, outbox_end_catch_up, outbox_has_arrival, outbox_lease_schedule,
+    outbox_list_debts, outbox_note_answer, outbox_note_watermark, outbox_owe, outbox_owe_lost,
+    outbox_owed, outbox_place_next, outbox_raise_horizon, outbox_record_reconciliation,
+    outbox_record_service, outbox_refused_gates, outbox_requires_apply, outbox_save_schedule,
+    outbox_suspend_consumer, outbox_unapplied, outbox_unhandled_among, outbox_unskip_obstacle TO
+    outbox_dispatcher;
+GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_admit, outbox_aggregate_is_owed,
+    outbox_apply_again, outbox_apply_lock, outbox_begin_restore, outbox_confirm_original,
+    outbox_decide_call, outbox_effects, outbox_end_restore, outbox_erase, outbox_intact_since,
+    outbox_lease_schedule, outbox_list_debts, outbox_owe, outbox_owed, outbox_raise_ids,
+    outbox_record_reconciliation, outbox_recover, outbox_refused_gates, outbox_remove_consumer,
+    outbox_rename_consumer, outbox_reorder, outbox_repair, outbox_requires_apply,
+    outbox_resend_copy, outbox_resend_obstacle, outbox_save_schedule, outbox_stop_waiting,
+    outbox_unapplied, outbox_unhandled_among, outbox_unskip, outbox_unskip_obstacle,
+    outbox_with_cause TO outbox_operator;
 GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_effects, outbox_lease_schedule, outbox_owed,
     outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply, outbox_save_schedule,
     outbox_unapplied, outbox_unhandled_among, outbox_unskip_obstacle TO outbox_reader;

@@ -1,17 +1,23 @@
 //! The source: the identity of an outbox, and the prefix of every deduplication id.
 //!
 //! It is stored in `outbox_identity` with a hash of the cluster, the database and the table, which
-//! reveals a logical copy.
+//! reveals a logical copy, and [pauses](super::pause) it.
 //!
 //! In SQS and SNS, the source travels only in the deduplication id. An attribute would survive a
 //! redrive, but a released inbox would include it in the digest, and gate a duplicate across an upgrade
 //! as a `ConflictingId`. It would also take one of the ten attributes, of which producers may use
 //! seven.
 
+use std::time::Duration;
+
+use super::pause;
 use crate::model::check::{Check, State};
-use crate::store::{Store, StoreError, failed};
+use crate::store::{Store, StoreError, failed, has_sqlstate};
 
 const CHECK: &str = "identity";
+
+/// SQLSTATEs of a missing privilege or function, and of a read-only server.
+const MAY_NOT_SETTLE: &[&str] = &["42501", "42883", "25006"];
 
 /// What [`Store::set_source`] stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,9 +25,9 @@ const CHECK: &str = "identity";
 pub enum NewSource<'a> {
     /// The current source: this database replaces the one that it was restored or upgraded from.
     Keep,
-    /// A random source: this database is a copy, and the original continues.
+    /// A random source: this database is a copy, and leaves its queues to the original.
     Random,
-    /// This name.
+    /// This name. In a database that has moved, another name than the current one declares a copy.
     Named(&'a str),
 }
 
@@ -48,21 +54,35 @@ struct Identity {
     has_moved: bool,
 }
 
-/// The name of this outbox, 12 characters by default.
-///
-/// SQS and consumers use it to tell the messages of two outboxes apart. It is stored in the
-/// database, so it survives failovers, restores and `pg_upgrade`. A copy of the database needs
-/// its own: run `outbox source --renew`.
+/// The stored source. Read-only.
 pub(crate) async fn source(store: &Store) -> Result<String, StoreError> {
     Ok(identity(store).await?.source)
 }
 
+/// The source for a process that is about to send or to apply messages. The copy of an unused database draws
+/// a new one first, if this login may do that.
+pub(crate) async fn own_source(store: &Store) -> Result<String, StoreError> {
+    let found = identity(store).await?;
+    if !found.has_moved {
+        return Ok(found.source);
+    }
+
+    match pause::admit(store, None, &[]).await {
+        Ok(()) => source(store).await,
+        Err(error) if error.is_pause() => Ok(found.source),
+        Err(StoreError::Query { source, .. }) if has_sqlstate(&source, MAY_NOT_SETTLE) => Ok(found.source),
+        Err(error) => Err(error),
+    }
+}
+
 /// Whether the source was set in another database, as after a logical restore.
+#[cfg(feature = "cli")]
 pub(crate) async fn has_moved(store: &Store) -> Result<bool, StoreError> {
     Ok(identity(store).await?.has_moved)
 }
 
-/// Stores a source, audits the change, and returns the source. Requires the table's owner.
+/// Stores a source, audits the change, and returns the source. An operator can keep it, and only the owner
+/// of the tables can change it. It also works before an upgrade, for the owner.
 ///
 /// # Errors
 /// The name is invalid, it would change while a dispatcher is running, or a statement failed.
@@ -72,37 +92,72 @@ pub(crate) async fn set_source(
     by: &str,
     reason: &str,
 ) -> Result<String, SourceError> {
-    let source = match new {
-        NewSource::Keep => source(store).await?,
-        NewSource::Random => format!("{:012x}", rand::random::<u64>() >> 16),
-        NewSource::Named(name) => name.to_owned(),
+    let failed = failed("store the source");
+    let installed = super::installed(store.executor()).await.map_err(&failed)?;
+    let is_upgraded = installed.is_some_and(|schema| schema.version >= super::known_version());
+
+    let Identity { source: previous, has_moved } = identity(store).await?;
+    let (source, is_copy) = match new {
+        NewSource::Keep if is_upgraded => return Ok(confirm_original(store, None, by, reason).await?),
+        NewSource::Keep => (previous.clone(), false),
+        NewSource::Random => (format!("{:012x}", rand::random::<u64>() >> 16), true),
+        NewSource::Named(name) => (name.to_owned(), has_moved && name != previous),
     };
-    match sqlx::query_file!("src/schema/sql/source_set.sql", source, by, reason).execute(store.executor()).await {
-        Ok(stored) if stored.rows_affected() == 1 => Ok(source),
-        Ok(_) => Err(SourceError::InUse),
+
+    let mut tx = store.begin().await.map_err(&failed)?;
+    let set = sqlx::query_file!("src/schema/sql/source_set.sql", source, by, reason, previous, is_copy);
+    match set.execute(store.within(&mut tx)).await {
+        Ok(stored) if stored.rows_affected() == 1 => {}
+        Ok(_) => return Err(SourceError::InUse),
         Err(sqlx::Error::Database(error)) if error.constraint() == Some("outbox_identity_source_valid") => {
-            Err(SourceError::Invalid)
+            return Err(SourceError::Invalid);
         }
-        Err(error) => Err(failed("store the source")(error).into()),
+        Err(error) => return Err(failed(error).into()),
     }
+
+    // Otherwise the upgrade does this, from the audit entry.
+    if is_upgraded {
+        let inherit = sqlx::query_file!("src/schema/sql/source_inherit.sql", is_copy.then_some(&previous));
+        inherit.execute(store.within(&mut tx)).await.map_err(&failed)?;
+    }
+    tx.commit().await.map_err(failed)?;
+    Ok(source)
 }
 
-/// Warns if this outbox may be a copy that still has the source of its original, or if a
-/// dispatcher is `configured` with another source than the stored one. Read-only.
+/// Ends the pause of a database that has moved, and returns its source. With `move_within`, the next
+/// database that it becomes in that time does not pause.
+pub(crate) async fn confirm_original(
+    store: &Store,
+    move_within: Option<Duration>,
+    by: &str,
+    reason: &str,
+) -> Result<String, StoreError> {
+    let seconds = move_within.map(|duration| duration.as_secs_f64());
+    let query = sqlx::query_file_scalar!("src/schema/sql/source_confirm.sql", by, reason, seconds);
+    query.fetch_one(store.executor()).await.map_err(failed("confirm the original"))
+}
+
+/// Lets a declared copy use the queues of its original. Requires the owner of the tables.
+#[cfg(feature = "cli")]
+pub(crate) async fn share_queues(store: &Store, by: &str, reason: &str) -> Result<(), StoreError> {
+    let source = source(store).await?;
+    let query = sqlx::query_file!("src/schema/sql/source_share.sql", by, reason, source);
+    query.execute(store.executor()).await.map(drop).map_err(failed("share the queues"))
+}
+
+/// Warns if a dispatcher is `configured` with another source than the stored one. Read-only.
 pub(crate) async fn check_identity(store: &Store, configured: Option<&str>) -> Check {
-    let finding = match (identity(store).await, configured) {
-        (Err(error), _) => return Check::new(CHECK, State::Unknown, error.to_string()),
-        (Ok(Identity { source, .. }), Some(configured)) if configured != source => format!(
-            "--source {configured} overrides the stored source {source}, so consumers would take a dispatcher without \
-             that option for another outbox: store the name with `outbox source --set NAME --reason TEXT`"
-        ),
-        (Ok(Identity { source, has_moved: true }), _) => format!(
-            "source {source} was set in another database: run `outbox source --renew --reason TEXT` if this is a \
-             copy, or `outbox source --keep --reason TEXT` if it replaces the original"
-        ),
-        (Ok(_), _) => return Check::ok(CHECK, "the source was set in this database"),
-    };
-    Check::new(CHECK, State::Warning, finding)
+    match (source(store).await, configured) {
+        (Err(error), _) => Check::new(CHECK, State::Unknown, error.to_string()),
+        (Ok(source), Some(configured)) if configured != source => {
+            let finding = format!(
+                "--source {configured} overrides the stored source {source}, so consumers would take a dispatcher \
+                 without that option for another outbox: store the name with `outbox source --set NAME --reason TEXT`"
+            );
+            Check::new(CHECK, State::Warning, finding)
+        }
+        (Ok(_), _) => Check::ok(CHECK, "dispatchers use the stored source"),
+    }
 }
 
 async fn identity(store: &Store) -> Result<Identity, StoreError> {
@@ -124,12 +179,12 @@ impl Store {
     /// The name of this outbox, 12 characters by default.
     ///
     /// SQS and consumers use it to tell the messages of two outboxes apart. It is stored in the
-    /// database, so it survives failovers, restores and `pg_upgrade`. A copy of the database needs
-    /// its own: run `outbox source --renew`.
+    /// database, so it survives failovers, restores and `pg_upgrade`. The copy of a database that was
+    /// never used draws a new one here. Any other copy pauses until an operator runs `outbox source`.
     ///
     /// # Errors
     /// The statement failed.
     pub async fn source(&self) -> Result<String, StoreError> {
-        source(self).await
+        own_source(self).await
     }
 }

@@ -85,6 +85,7 @@ impl StoreError {
                     connect_remedy(source, setting)
                 )
             }
+            Self::Query { source, .. } if self.is_pause() => describe(source),
             Self::Query { step, source } => {
                 format!("{step}: {}{}{}", describe(source), detail(source), query_remedy(source, setting))
             }
@@ -99,14 +100,28 @@ impl StoreError {
     pub fn is_of_a_row(&self) -> bool {
         matches!(self, Self::Query { source, .. } if has_sqlstate(source, &["22", "23", "P0"]))
     }
+
+    /// Whether the database refuses to send or receive, because it may be a copy.
+    pub(crate) fn is_pause(&self) -> bool {
+        matches!(self, Self::Query { source, .. } if has_sqlstate(source, &[PAUSED]))
+    }
 }
 
 impl From<&StoreError> for Obstacle {
     fn from(error: &StoreError) -> Self {
         let is_schema_error = matches!(error, StoreError::Query { source, .. } if has_sqlstate(source, SCHEMA_ERRORS));
-        if is_schema_error || error.is_of_a_row() { Self::Rejected(error.to_string()) } else { Self::Outage }
+        if error.is_pause() {
+            Self::Paused(error.to_string())
+        } else if is_schema_error || error.is_of_a_row() {
+            Self::Rejected(error.to_string())
+        } else {
+            Self::Outage
+        }
     }
 }
+
+/// The SQLSTATE with which `outbox_admit` refuses.
+const PAUSED: &str = "OBOX2";
 
 /// SQLSTATEs for an unsupported feature, a missing object or privilege, and an object in the wrong state.
 const SCHEMA_ERRORS: &[&str] = &["0A", "42", "55000"];

@@ -178,6 +178,13 @@ impl Login {
         Some(Address(Sha256::digest(url).into()))
     }
 
+    /// `HOST:PORT/DATABASE`. `None` if the URL cannot be read now.
+    pub(crate) fn place(&self) -> Option<String> {
+        // Warnings are logged once, when the URL is used.
+        let resolved = tracing::subscriber::with_default(NoSubscriber::default(), || self.read()).ok()?;
+        Some(url::place(&resolved.options))
+    }
+
     /// `None` if the URL cannot be read now.
     fn wishes(&self) -> Option<Wishes> {
         let url = self.url()?;

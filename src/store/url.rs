@@ -184,12 +184,17 @@ fn skipped_pem_line(path: &str) -> Option<usize> {
 
 /// `user@host:port/database` or `user@[socket]/database`, without the password.
 pub(crate) fn target(options: &PgConnectOptions) -> String {
-    let (user, host, port) = (options.get_username(), options.get_host(), options.get_port());
-    let database = options.get_database().unwrap_or(user);
+    format!("{}@{}", options.get_username(), place(options))
+}
+
+/// The same without the user.
+pub(super) fn place(options: &PgConnectOptions) -> String {
+    let (host, port) = (options.get_host(), options.get_port());
+    let database = options.get_database().unwrap_or(options.get_username());
     let directory = options.get_socket().map(AsRef::as_ref).or_else(|| host.starts_with('/').then(|| Path::new(host)));
     match directory {
-        Some(directory) => format!("{user}@[{}/.s.PGSQL.{port}]/{database}", directory.display()),
-        None => format!("{user}@{host}:{port}/{database}"),
+        Some(directory) => format!("[{}/.s.PGSQL.{port}]/{database}", directory.display()),
+        None => format!("{host}:{port}/{database}"),
     }
 }
 

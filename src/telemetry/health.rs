@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::metrics;
+
 /// A statement that has not come back for so long will not: its connection is lost, and only a new process helps. What a
 /// database needs to fail over is far less.
 const STUCK_AFTER: Duration = Duration::from_mins(2);
@@ -22,6 +24,12 @@ struct State {
     stopping_since: Option<Instant>,
     ignores_brokers: bool,
     loops: Vec<Loop>,
+}
+
+impl State {
+    fn is_paused(&self) -> bool {
+        self.loops.iter().any(|a_loop| matches!(a_loop.obstacle, Some((Obstacle::Paused(_), _))))
+    }
 }
 
 #[derive(Debug)]
@@ -42,6 +50,8 @@ pub(crate) enum Obstacle {
     Rejected(String),
     /// Another dispatcher holds a route.
     RouteConflict(String),
+    /// The database may be a copy, and waits for an operator.
+    Paused(String),
 }
 
 impl Health {
@@ -66,19 +76,22 @@ impl Health {
     }
 
     /// What has blocked it for at least this long, and needs an operator: a statement that
-    /// PostgreSQL keeps rejecting, or a route conflict. An outage does not count.
+    /// PostgreSQL keeps rejecting, or a route conflict. An outage does not count, and the pause of a
+    /// database that has moved counts at once.
     #[must_use]
     pub fn blocked(&self, at_least: Duration) -> Option<String> {
         self.lock().loops.iter().find_map(|a_loop| match a_loop.obstacle.as_ref()? {
             (Obstacle::Rejected(why) | Obstacle::RouteConflict(why), since) => {
                 (since.elapsed() >= at_least).then(|| why.clone())
             }
+            (Obstacle::Paused(why), _) => Some(why.clone()),
             (Obstacle::Outage, _) => None,
         })
     }
 
     /// The loop whose last statement failed. A route conflict is no failure: a rolling deployment
-    /// stops the old dispatchers only when the new ones are ready.
+    /// stops the old dispatchers only when the new ones are ready. Nor is a pause, which must leave
+    /// the application's API in service.
     #[cfg(feature = "monitoring")]
     pub(crate) fn failing(&self) -> Option<&'static str> {
         let is_failing =
@@ -146,11 +159,18 @@ struct Slot {
 impl Pulse {
     /// Records what blocks this loop; `None`: it makes progress.
     pub(crate) fn report(&self, obstacle: Option<Obstacle>) {
-        let own = &mut self.0.health.lock().loops[self.0.at].obstacle;
+        let mut state = self.0.health.lock();
+        let was_paused = state.is_paused();
+
+        let own = &mut state.loops[self.0.at].obstacle;
         *own = obstacle.map(|new| match own {
             Some((old, since)) if discriminant(old) == discriminant(&new) => (new, *since),
             _ => (new, Instant::now()),
         });
+
+        if was_paused || state.is_paused() {
+            metrics::set(&metrics::PAUSED, f64::from(state.is_paused()));
+        }
     }
 
     /// Records that a broker blocks this loop, unless the process [ignores brokers](Health::ignore_brokers).

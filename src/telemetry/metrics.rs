@@ -275,6 +275,12 @@ pub(crate) const ROUTE_CONFLICTS: Metric = own(
     &[],
     "Routes not in use because a running dispatcher sends the same aggregate type to another destination",
 );
+pub(crate) const PAUSED: Metric = own(
+    "outbox_paused",
+    Kind::Gauge,
+    &[],
+    "1 while this process does not send or receive, because its database has moved or is a copy",
+);
 pub(crate) const INBOX_SHARED: Metric = own(
     "outbox_inbox_shared",
     Kind::Gauge,
@@ -601,6 +607,7 @@ pub const CATALOG: &[Metric] = &[
     BREAKER_OPENINGS,
     DESTINATION_TROUBLE,
     ROUTE_CONFLICTS,
+    PAUSED,
     INBOX_SHARED,
     DISCARDED_WITH_FUNCTION,
     WAKEUPS,

@@ -18,6 +18,7 @@ DECLARE
     has_sourceless CONSTANT boolean := 'outbox:unknown' = ANY (sources);
     has_foreign CONSTANT boolean := array_position(outbox_ids, NULL) IS NOT NULL;
     is_inbox boolean;
+    has_moved boolean;
     subscribed text[];
     unversioned text;
     discarded text[];
@@ -32,8 +33,9 @@ DECLARE
 BEGIN
     SELECT EXISTS (SELECT FROM pg_trigger AS t
                    WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox'),
-           ARRAY(SELECT s.event_type FROM outbox_subscription AS s)
-    INTO is_inbox, subscribed;
+           ARRAY(SELECT s.event_type FROM outbox_subscription AS s),
+           cardinality(sources) > 0 AND (SELECT i.location FROM outbox_identity AS i WHERE i.one) <> outbox_location()
+    INTO is_inbox, subscribed, has_moved;
     IF NOT is_inbox THEN
         RAISE EXCEPTION 'schema % is an outbox, which would send received messages again: create '
             'an inbox with `outbox migrate --inbox --schema NAME`', current_schema()
@@ -49,6 +51,14 @@ BEGIN
         RAISE EXCEPTION 'the arrays differ in length: give each one element per message'
             USING ERRCODE = 'invalid_parameter_value';
     END IF;
+
+    -- A provider's event comes through the application's API, which a pause leaves running.
+    IF has_moved AND are_external THEN
+        PERFORM outbox_settle_move();
+    ELSIF has_moved THEN
+        PERFORM outbox_admit(NULL, '{}');
+    END IF;
+
     -- The caller acknowledges the messages after the commit.
     IF current_setting('synchronous_commit') = 'off' THEN
         PERFORM set_config('synchronous_commit', 'on', true);

@@ -16,6 +16,7 @@ use crate::input::values::Rate;
 use crate::options::transports::TransportArgs;
 use crate::options::usage::BadUsage;
 use crate::resend::{Draft, Purpose, Selection};
+use crate::runtime::addresses;
 use crate::store::Store;
 use crate::system::{Part, System};
 use crate::transport::client::Clients;
@@ -101,7 +102,13 @@ async fn connect(
 ) -> anyhow::Result<Clients> {
     let routing = Routing::for_resend(queue_url).map_err(BadUsage::new)?;
     let inboxes = part.database.inboxes(&routing, 1)?;
-    options.transports(routing, inboxes)?.connect(source, store).await.map_err(anyhow::Error::msg)
+    let transports = options.transports(routing, inboxes)?;
+
+    let addresses = addresses::of_destinations(&transports, part.database.login().ok().as_ref());
+    if let Some(reason) = schema::pause::reason(store, None, &addresses).await? {
+        anyhow::bail!(reason);
+    }
+    transports.connect(source, store).await.map_err(anyhow::Error::msg)
 }
 
 async fn start(

@@ -1,7 +1,7 @@
 //! `outbox restore`
 
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 
 use anyhow::ensure;
 use chrono::{DateTime, Utc};
@@ -69,6 +69,9 @@ pub(crate) struct RestoreArgs {
     /// Store an aggregate's later messages even if `since` or a type leaves out an earlier one that the inbox lacks
     #[arg(long)]
     allow_gaps: bool,
+    /// Confirm that this database is the original, and no copy for a rehearsal; --yes does not say that
+    #[arg(long)]
+    original: bool,
     /// Reason for the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank, required_unless_present = "dry_run")]
     reason: Option<String>,
@@ -128,7 +131,8 @@ pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Outp
     let report = match args.reason.filter(|_| !args.dry_run) {
         Some(reason) => {
             let mandate = Mandate { by: &args.by.name(), reason: &reason, rate: args.rate.per_second() };
-            Box::pin(run(&mut restore, &plan, mandate, args.yes, output)).await
+            let answers = Answers { is_original: args.original, is_confirmed: args.yes };
+            Box::pin(run(&mut restore, &plan, mandate, answers, output)).await
         }
         None => Ok(plan),
     };
@@ -181,16 +185,42 @@ fn merge(typed: &mut Vec<PeerArg>, known: &[PeerArg]) {
     typed.extend(untyped);
 }
 
+/// What the command line says in place of the prompts.
+#[derive(Clone, Copy)]
+struct Answers {
+    is_original: bool,
+    is_confirmed: bool,
+}
+
+/// A copy that is confirmed would take the messages of the original, and send its own to the same consumers.
+fn ask_whether_original() -> anyhow::Result<()> {
+    const QUESTION: &str = "this database has moved, so it may be a copy whose original continues";
+    const IF_A_COPY: &str = "For a rehearsal or any other copy, first run `outbox source --renew --reason TEXT`";
+
+    if !io::stdin().is_terminal() {
+        return Err(BadUsage::new(format!("{QUESTION}: if it is the original, add --original. {IF_A_COPY}")).into());
+    }
+    write!(io::stderr(), "{QUESTION}. If it is the original, type `original`: ")?;
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    ensure!(answer.trim().eq_ignore_ascii_case("original"), "nothing was changed. {IF_A_COPY}");
+    Ok(())
+}
+
 async fn run(
     restore: &mut Restore,
     plan: &Report,
     mandate: Mandate<'_>,
-    is_confirmed: bool,
+    Answers { is_original, is_confirmed }: Answers,
     output: Output,
 ) -> anyhow::Result<Report> {
     if !output.is_json() {
         writeln!(io::stderr(), "{}\n", completed(text::plan(plan))).ok();
     }
+    if !is_original && plan.schemas.iter().any(|schema| schema.confirms_source) {
+        ask_whether_original().map_err(|error| error.context(NoVerdict))?;
+    }
+
     let count = plan.backfills.iter().filter(|it| !it.is_blocked).map(|it| it.missing).sum();
     if !is_confirmed {
         let question = format!("this advances the ids, and backfills {}", messages(count));

@@ -1,32 +1,43 @@
 //! `outbox source`
 
+use std::time::Duration;
+
 use clap::{ArgGroup, Args};
 use serde_json::json;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
-use crate::input::values::{name, not_blank};
+use crate::input::values::{Span, name, not_blank};
 use crate::options::database::DatabaseArgs;
-use crate::schema;
+use crate::schema::{self, SchemaError};
 use crate::schema::source::NewSource;
 use crate::transport::webhook::source_warning;
 
 /// The released log target.
 const LOG: &str = "outbox::commands::source";
 
+/// A backup that is taken in this time can confirm itself as the original.
+const LONGEST_EXPECTED_MOVE: Duration = Duration::from_hours(7 * 24);
+
 /// How to change the source, if at all.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("change").requires("reason")))]
 pub(crate) struct SourceArgs {
-    /// Generate a new source: this database is a copy, and the original continues
+    /// This database is a copy: generate a new source, and leave its queues to the original
     #[arg(long, group = "change")]
     renew: bool,
-    /// Confirm the current source: this database replaces the original
+    /// This database is the original: keep its source, and end its pause
     #[arg(long, group = "change")]
     keep: bool,
     /// Store this name as the source
     #[arg(long, group = "change", value_name = "NAME", value_parser = name)]
     set: Option<String>,
+    /// With --keep: the database that this one becomes within this time, as by `pg_upgrade`, is the original too
+    #[arg(long, requires = "keep", conflicts_with_all = ["renew", "set"], value_name = "DURATION", value_parser = move_within)]
+    expect_move: Option<Duration>,
+    /// Let a copy use the queues of its original, as a shard does
+    #[arg(long, requires = "change")]
+    share_queues: bool,
     /// Reason, for the audit log
     #[arg(long, requires = "change", value_name = "TEXT", value_parser = not_blank)]
     reason: Option<String>,
@@ -34,21 +45,44 @@ pub(crate) struct SourceArgs {
     by: By,
 }
 
+fn move_within(text: &str) -> Result<Duration, String> {
+    let Span(duration) = Span::positive(text)?;
+    if duration > LONGEST_EXPECTED_MOVE {
+        return Err("must be at most 7d, since a backup from that time would confirm itself too".to_owned());
+    }
+    Ok(duration)
+}
+
 /// Prints the source, after the change if there is one.
 pub(crate) async fn execute(args: SourceArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
-    let change = match &args.set {
-        Some(name) => Some(NewSource::Named(name)),
-        None if args.renew => Some(NewSource::Random),
-        None => args.keep.then_some(NewSource::Keep),
-    };
-    let source = match change.zip(args.reason) {
-        Some((new, reason)) => {
-            schema::set_source(&database.open_to_write().await?, new, &args.by.name(), &reason).await?
-        }
+    let source = match &args.reason {
+        Some(reason) => change(&args, reason, database).await?,
         None => schema::source(&database.open().await?).await?,
     };
     if let Some(warning) = args.set.as_deref().and_then(source_warning) {
         tracing::warn!(target: LOG, warning, "the source is not valid in CloudEvents");
     }
     output.write(&json!({ "source": source }), || source)
+}
+
+async fn change(args: &SourceArgs, reason: &str, database: &DatabaseArgs) -> anyhow::Result<String> {
+    let store = database.open_unchecked().await?;
+    store.check_writable().await?;
+    match schema::check_schema(&store).await {
+        // An upgrade asks for this answer before it changes anything.
+        Err(SchemaError::Older { .. }) if args.expect_move.is_none() && !args.share_queues => {}
+        checked => checked?,
+    }
+
+    let by = args.by.name();
+    let source = match (&args.set, args.expect_move) {
+        (Some(name), _) => schema::set_source(&store, NewSource::Named(name), &by, reason).await?,
+        (None, Some(duration)) => schema::source::confirm_original(&store, Some(duration), &by, reason).await?,
+        (None, None) if args.keep => schema::set_source(&store, NewSource::Keep, &by, reason).await?,
+        (None, None) => schema::set_source(&store, NewSource::Random, &by, reason).await?,
+    };
+    if args.share_queues {
+        schema::source::share_queues(&store, &by, reason).await?;
+    }
+    Ok(source)
 }

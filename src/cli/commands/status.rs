@@ -76,6 +76,9 @@ struct Document<'a> {
     unhandled_events: Vec<Unhandled>,
     #[serde(skip_serializing_if = "ChangedRepeats::is_empty")]
     changed_repeats: ChangedRepeats,
+    /// Why the database neither sends nor receives.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pause: Option<String>,
     /// Whether messages wait or are owed, and no dispatcher has registered.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lacks_dispatcher: bool,
@@ -163,6 +166,7 @@ async fn print(remedies: WaitRemedies, database: &DatabaseArgs, output: Output) 
     let stats = inspect::stats(&store).await?;
     let leases = registry::route_leases(&store).await?;
 
+    let pause = crate::schema::pause::reason(&store, None, &[]).await?;
     let behind = inspect::behind(&store).await?;
     let has_work = stats.oldest_undelivered_seconds.is_some() || behind.iter().any(Behind::may_lack_messages);
 
@@ -196,7 +200,8 @@ async fn print(remedies: WaitRemedies, database: &DatabaseArgs, output: Output) 
         discards: inbox::discards::discards(&store).await?,
         unhandled_events: inbox::external::unhandled(&store).await?,
         changed_repeats: inbox::external::changed_repeats(&store).await?,
-        lacks_dispatcher: has_work && leases.is_empty(),
+        lacks_dispatcher: has_work && leases.is_empty() && pause.is_none(),
+        pause,
         stats,
     };
     output.write(&document, || text(&document, remedies.text(&waits.oldest, waits.aggregates)))
@@ -222,6 +227,7 @@ fn text(
         discards,
         unhandled_events,
         changed_repeats,
+        pause,
         lacks_dispatcher,
         contradictions,
         gaps,
@@ -254,6 +260,7 @@ fn text(
 
     let mut parts = vec![text::table(["status", "messages"], depth), text::fields(waiting.into_iter().chain(mode))];
     parts.extend(inboxes_behind.iter().filter_map(InboxReport::text));
+    parts.extend(pause.iter().map(|reason| format!("paused: {reason}")));
     if *lacks_dispatcher {
         parts.push("no dispatcher is running, so nothing is delivered: start one, or read its log".to_owned());
     }

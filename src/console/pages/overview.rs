@@ -332,7 +332,8 @@ fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
         ));
     }
 
-    let sentences = status.conflicts.iter().map(|conflict| ("Route conflict: ", &conflict.reason));
+    let sentences = status.pause.iter().map(|reason| ("Paused: ", reason));
+    let sentences = sentences.chain(status.conflicts.iter().map(|conflict| ("Route conflict: ", &conflict.reason)));
     let sentences = sentences.chain(status.broken_adoptions.iter().map(|fault| ("Broken adoption: ", fault)));
     let sentences = sentences.chain(status.late.iter().map(|late| ("Late messages: ", &late.finding)));
     findings.extend(sentences.map(|(what, text)| (Tone::Bad, html! { span { strong { (what) } (prose(text)) } })));

@@ -13,6 +13,8 @@
 //! On a direct route, writing a lease also changes the record of consumers, which a withdrawal would not
 //! undo. There the trigger `outbox_record_routes` refuses the second of two conflicting leases (P12).
 //!
+//! A database that is [paused](pause) gives no lease, and ends the permit of one that it has inherited.
+//!
 //! After a database outage, the previous holders get a grace period, so that the first dispatcher to
 //! reconnect cannot take their routes. A waiting dispatcher recognizes an outage by the gap between its
 //! renewals. Its own lease does not always show one: it is renewed more often than a holder's, so it
@@ -35,6 +37,7 @@ use crate::registry;
 use crate::registry::agreement::{self, Agreement};
 use crate::registry::lease::{RouteLease, RouteTable, destination};
 use crate::registry::shared_inbox::{self, consumer};
+use crate::schema::pause;
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::Obstacle;
 use crate::telemetry::metrics;
@@ -71,6 +74,14 @@ pub(crate) enum ClaimableTypes {
     AllExcept(Vec<String>),
 }
 
+/// What decides whether a copy of the database lets a dispatcher send.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sender {
+    pub(crate) source: Option<String>,
+    /// Those of its destinations.
+    pub(crate) addresses: Vec<String>,
+}
+
 /// Holds and renews the route lease of one dispatcher.
 #[derive(Debug)]
 pub(crate) struct RouteKeeper {
@@ -78,6 +89,7 @@ pub(crate) struct RouteKeeper {
     configured: RouteTable,
     left_types: Option<Vec<String>>,
     source: Option<String>,
+    sender: Sender,
     duration: Duration,
     wakeup: Arc<Wakeup>,
     permit: watch::Sender<RoutePermit>,
@@ -144,6 +156,7 @@ impl RouteKeeper {
             configured: agreement::table(routes),
             left_types: None,
             source: source.map(str::to_owned),
+            sender: Sender::default(),
             duration: config.lease,
             wakeup,
             permit: watch::Sender::new(RoutePermit {
@@ -153,6 +166,10 @@ impl RouteKeeper {
             }),
             renewal: Mutex::new(Renewal { own, ..Renewal::default() }),
         }
+    }
+
+    pub(crate) fn sending_as(self, sender: Sender) -> Self {
+        Self { sender, ..self }
     }
 
     /// Without this, the lease keeps every inbox of its routes from falling behind, and is refused if one is.
@@ -218,6 +235,12 @@ impl RouteKeeper {
     }
 
     async fn renew(&self, renewal: &mut Renewal) -> Result<(), StoreError> {
+        let admitted = pause::admit(&self.store, self.sender.source.as_deref(), &self.sender.addresses).await;
+        if admitted.as_ref().is_err_and(StoreError::is_pause) {
+            self.permit.send_modify(|permit| permit.until = Instant::now());
+        }
+        admitted?;
+
         let reported = renewal.own.conflict.clone();
 
         let mut agreement = self.agree(renewal).await?;

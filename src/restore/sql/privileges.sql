@@ -3,5 +3,4 @@
 -- Never zero rows: always one.
 SELECT has_function_privilege('outbox_recover()', 'EXECUTE')
            AND has_table_privilege('outbox_resend', 'INSERT') AS "is_operator!",
-       has_function_privilege('outbox_receive(text)', 'EXECUTE') AS "is_receiver!",
-       has_table_privilege('outbox_identity', 'UPDATE') AS "may_keep_source!"
+       has_function_privilege('outbox_receive(text)', 'EXECUTE') AS "is_receiver!"

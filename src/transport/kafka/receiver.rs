@@ -21,6 +21,7 @@ use super::secrets::Secrets;
 use super::settings::{Cluster, Subscription};
 use crate::inbox::Received;
 use crate::inbox::receiving::{InboundError, Pause, ReceiverError, STORE_STEP, committed};
+use crate::schema::pause;
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics;
@@ -77,6 +78,11 @@ impl KafkaReceiver {
     /// `source` is the inbox's own. Contacts no broker.
     pub(crate) fn new(cluster: Cluster, subscription: Subscription, store: &Store, source: &str) -> Self {
         Self { cluster, subscription, store: store.clone().with_query_timeout(), source: source.to_owned() }
+    }
+
+    async fn ask_to_receive(&self) -> Result<(), StoreError> {
+        let addresses: Vec<_> = self.subscription.topics.iter().map(|topic| self.cluster.address(topic)).collect();
+        pause::admit(&self.store, Some(&self.source), &addresses).await
     }
 
     /// Receives until `stop`. A drain also ends once the inbox has stored what the topics had at its
@@ -162,6 +168,8 @@ impl Receiving {
 
     /// Joins the group if necessary, and measures the lag. Returns whether a drain is complete.
     fn probe(&mut self) -> Result<bool, Halt> {
+        // A copy must not join the group of its original.
+        self.retry(&async |receiver| receiver.ask_to_receive().await)?;
         // An empty call shows that storing works, before a record needs it.
         self.store(&Batch::default())?;
         let mut positions = self.positions()?;

@@ -199,6 +199,13 @@ impl Subscription {
     }
 }
 
+impl Cluster {
+    /// Tells a topic from those of the same name in other clusters.
+    pub(crate) fn address(&self, topic: &str) -> String {
+        format!("{KAFKA_PREFIX}{topic} at {}", self.brokers)
+    }
+}
+
 /// What brokers know the clients of an outbox or inbox by.
 pub(crate) fn client_id(source: &str) -> String {
     format!("outbox-{source}")

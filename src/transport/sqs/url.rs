@@ -123,6 +123,15 @@ pub(crate) fn shown(url: &str) -> String {
     if scheme.is_empty() { rest.to_owned() } else { format!("{scheme}://{rest}") }
 }
 
+/// `REGION/ACCOUNT/NAME`, which is the same for one queue behind any endpoint. `None` for a malformed URL.
+pub(crate) fn address(url: &str) -> Option<String> {
+    let parsed = QueueUrl::parse(url).ok()?;
+    let mut path = url.rsplit('/');
+    let (name, account) = (path.next(), path.next());
+    let parts = [parsed.region().filter(|_| parsed.is_at_aws()), account, name];
+    Some(parts.into_iter().flatten().collect::<Vec<_>>().join("/"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -327,7 +327,7 @@ impl Pipeline {
     }
 
     async fn post(&self, part: &Part, config: WebhookConfig, stop: &CancellationToken) -> anyhow::Result<()> {
-        let publisher = WebhookPublisher::new(config, &schema::source(&part.store).await?, self.publish_timeout)?;
+        let publisher = WebhookPublisher::new(config, &schema::own_source(&part.store).await?, self.publish_timeout)?;
         if !self.has_chaos {
             return self.dispatch(part, publisher, Success::Applied, stop).await;
         }
@@ -468,7 +468,7 @@ async fn run(
     success: Success,
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
-    let opened = Opened { store: store.clone(), source: schema::source(store).await? };
+    let opened = Opened { store: store.clone(), source: schema::own_source(store).await? };
     let report = report.clone();
     let part = part::Part::new(setup, opened, handler).await?;
     let part = part.observed(move |message, verdict| report.verdict(message, verdict, success));

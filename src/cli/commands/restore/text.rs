@@ -5,7 +5,7 @@ use crate::restore::{Action, BackfillReport, Decision, Kind, Report, SchemaRepor
 
 pub(super) fn plan(report: &Report) -> String {
     let schemas = report.schemas.iter().map(|schema| {
-        let source = if schema.confirms_source { "confirm" } else { "keep" };
+        let source = if schema.confirms_source { "confirm it as the original of" } else { "keep" };
         format!("{}: advance the ids, and {source} source {}", place(schema), schema.source)
     });
     let backfills = report.backfills.iter().map(step);

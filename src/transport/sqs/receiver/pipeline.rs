@@ -23,7 +23,8 @@ use super::queue::{InboundQueue, ReceivedBatch};
 use super::wait::{self, PollWait};
 use crate::inbox::receiving::{InboundError, Pause, ReceiverError, STORE_STEP, committed};
 use crate::inbox::{Received, is_inbox, receive, start_reading};
-use crate::store::Store;
+use crate::schema::pause;
+use crate::store::{Store, StoreError};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
@@ -104,13 +105,19 @@ impl ReceivePipeline {
         Ok(self.total)
     }
 
+    /// A receive hides messages from the queue's other readers, so a copy must not even poll.
+    async fn begin(&mut self) -> Result<(), StoreError> {
+        pause::admit(&self.store, None, &[self.queue.address()]).await?;
+        start_reading(&self.store, self.queue.name()).await
+    }
+
     async fn receive(&mut self, stop: &CancellationToken) -> Result<(), ReceiverError> {
         if matches!(is_inbox(&self.store).await, Ok(false)) {
             return Err(ReceiverError::NotAnInbox);
         }
         // An empty call shows that storing works, before any message is received.
         self.store(Vec::new()).await?;
-        while let Err(error) = start_reading(&self.store, self.queue.name()).await {
+        while let Err(error) = self.begin().await {
             if !self.pause.after_store(error).await? {
                 return Ok(());
             }

@@ -26,7 +26,7 @@ use crate::transport::sqs::client::{check_config, client};
 use crate::transport::sqs::connect::{check_authorities, check_region};
 use crate::transport::sqs::durability::Account;
 use crate::transport::sqs::endpoint::{Endpoints, at};
-use crate::transport::sqs::url::{QueueUrl, shown};
+use crate::transport::sqs::url::{QueueUrl, address, shown};
 
 pub(crate) const SOURCE_QUEUE: &str = "source queue";
 const PERMISSION: &str = "permission to delete";
@@ -93,6 +93,10 @@ impl InboundQueue {
             is_fifo: parsed.is_fifo(),
             counter_lag,
         })
+    }
+
+    pub(crate) fn address(&self) -> String {
+        address(&self.url).unwrap_or_else(|| self.name().to_owned())
     }
 
     pub(crate) fn name(&self) -> &str {
