@@ -39,6 +39,8 @@ pub(crate) mod inbox;
 mod index;
 pub(crate) mod install;
 pub(crate) mod pause;
+#[cfg(feature = "config-file")]
+pub(crate) mod role_prefix;
 mod roles;
 #[cfg(feature = "config-file")]
 pub(crate) mod row_security;

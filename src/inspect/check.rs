@@ -107,6 +107,8 @@ async fn check_objects(store: &Store, deadline: Instant, version: i64, checks: &
     }
 
     checks.extend(roles::check_other_roles(store, deadline).await);
+    #[cfg(feature = "config-file")]
+    checks.extend(timeout_at(deadline, schema::role_prefix::check(store)).await.unwrap_or_default());
     checks.extend(check_adoptions(store, deadline).await);
     checks.extend(risks::check_ids_until(store, deadline, 0).await);
     checks.extend(risks::check_causes(store, deadline).await);

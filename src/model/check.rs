@@ -21,6 +21,7 @@ pub(crate) const ADOPTION: &str = "adoption";
 pub(crate) const COMPACTION: &str = "compaction";
 pub(crate) const STATEMENTS: &str = "statements";
 pub(crate) const PAUSE: &str = "pause";
+pub(crate) const SHARED_ROLES: &str = "shared roles";
 
 /// What [`Store::repair`](crate::Store::repair) did about schema drift.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -96,9 +97,8 @@ impl Check {
     #[must_use]
     #[doc(hidden)]
     pub fn strict(self) -> Self {
-        let is_broken =
-            self.state == State::Warning && [ADOPTION, COMPACTION, DRIFT, PAUSE, STATEMENTS].contains(&self.name);
-        if is_broken { Self { state: State::Problem, ..self } } else { self }
+        let is_fault = [ADOPTION, COMPACTION, DRIFT, PAUSE, SHARED_ROLES, STATEMENTS].contains(&self.name);
+        if is_fault && self.state == State::Warning { Self { state: State::Problem, ..self } } else { self }
     }
 
     /// The same finding, for this destination.

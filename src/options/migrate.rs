@@ -72,10 +72,15 @@ fn event_type(text: &str) -> Result<String, String> {
 #[derive(Args, Debug)]
 pub(crate) struct RoleArgs {
     /// Also create the roles `PREFIX_producer`, `_dispatcher`, `_operator`, `_responder`, `_reader`
-    /// and `_housekeeper`, or refresh their privileges [default prefix: that of outbox.toml, or `outbox`]
+    /// and `_housekeeper`, or refresh their privileges [default prefix: that of outbox.toml, or `outbox`, with a suffix if
+    /// another database has those roles]
     #[arg(long, value_name = "PREFIX", num_args = 0..=1, conflicts_with = "consumer")]
     #[allow(clippy::option_option, reason = "clap's type for an option whose value is optional")]
     pub(crate) roles: Option<Option<RolePrefix>>,
+    /// Give this database roles of its own, and revoke its privileges from those that it shares with another. A
+    /// login that you granted those by hand needs the new ones
+    #[arg(long, conflicts_with_all = ["consumer", "print"])]
+    pub(crate) separate_roles: bool,
     /// Create the roles, and grant this login those that the application and `outbox run` need
     #[arg(long, value_name = "ROLE", value_parser = login, conflicts_with = "consumer")]
     pub(crate) login: Option<String>,

@@ -43,6 +43,16 @@ impl RoleSet {
         }
     }
 
+    /// What the names end in. The responder is optional.
+    pub(super) fn required_roles(self) -> impl Iterator<Item = &'static str> {
+        ROLES.into_iter().chain(self.further_roles().iter().copied())
+    }
+
+    /// The script of their privileges, with the prefix `outbox`.
+    pub(super) fn grants(self) -> String {
+        [GRANTS, self.further_grants()].concat()
+    }
+
     const fn further_roles(self) -> &'static [&'static str] {
         match self {
             Self::Outbox => &[],
@@ -74,6 +84,10 @@ impl RolePrefix {
     /// The full name of a role.
     pub(crate) fn of(&self, role: &str) -> String {
         format!("{}_{role}", self.0)
+    }
+
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
     }
 }
 
@@ -268,15 +282,17 @@ pub(crate) async fn responder_statement(pool: &PgPool, prefix: &RolePrefix) -> R
     })
 }
 
-pub(super) fn names(prefix: &RolePrefix, set: RoleSet) -> Vec<String> {
-    let roles = ROLES.iter().chain(set.further_roles());
-    roles.map(|role| prefix.of(role)).collect()
+fn names(prefix: &RolePrefix, set: RoleSet) -> Vec<String> {
+    set.required_roles().map(|role| prefix.of(role)).collect()
 }
 
-pub(super) fn with_prefix(prefix: &RolePrefix, set: RoleSet) -> String {
-    let grants = [GRANTS, set.further_grants()].concat();
-    let roles = ROLES.iter().chain(&INBOX_ROLES).chain(&[RESPONDER]);
-    roles.fold(grants, |sql, role| sql.replace(&RolePrefix::default().of(role), &prefix.of(role)))
+/// What the name of any role can end in.
+pub(super) fn every_role() -> impl Iterator<Item = &'static str> {
+    ROLES.into_iter().chain(INBOX_ROLES).chain([RESPONDER])
+}
+
+fn with_prefix(prefix: &RolePrefix, set: RoleSet) -> String {
+    every_role().fold(set.grants(), |sql, role| sql.replace(&RolePrefix::default().of(role), &prefix.of(role)))
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ pub struct Script<'a> {
     memberships: &'a [Membership],
     optional_memberships: &'a [Membership],
     are_roles_optional: bool,
+    is_prefix_derived: bool,
 }
 
 /// A login, and a role that it is to have.
@@ -45,7 +46,7 @@ pub(crate) async fn grant_memberships(
     store: &crate::store::Store,
     memberships: &[Membership],
 ) -> Result<(), crate::store::StoreError> {
-    let statement = sqlx::AssertSqlSafe(format!("DO {}", verbatim(&grant(memberships))));
+    let statement = sqlx::AssertSqlSafe(format!("DO {}", verbatim(&grant(memberships, literal))));
     sqlx::raw_sql(statement).execute(store.pool()).await.map(drop).map_err(crate::store::failed("grant the roles"))
 }
 
@@ -64,6 +65,7 @@ impl<'a> Script<'a> {
             memberships: &[],
             optional_memberships: &[],
             are_roles_optional: false,
+            is_prefix_derived: false,
         }
     }
 
@@ -102,6 +104,12 @@ impl<'a> Script<'a> {
     #[cfg(feature = "cli")]
     pub(crate) const fn optional_memberships(self, memberships: &'a [Membership], are_roles_optional: bool) -> Self {
         Self { optional_memberships: memberships, are_roles_optional, ..self }
+    }
+
+    /// Makes the script choose another prefix than the given one if a further database has those roles.
+    #[cfg(feature = "cli")]
+    pub(crate) const fn derived_prefix(self, is_prefix_derived: bool) -> Self {
+        Self { is_prefix_derived, ..self }
     }
 
     /// Installs or upgrades an outbox.
@@ -148,19 +156,38 @@ impl<'a> Script<'a> {
             [inbox::requirement_for(self.required_types, true), inbox::requirement_for(self.waived_types, false)];
         steps.extend(changes.into_iter().filter(|change| !change.is_empty()));
 
-        if let Some(prefix) = roles {
-            let set = RoleSet::of(is_inbox, self.required_types);
-            let names: Vec<_> = roles::names(prefix, set).iter().map(|name| literal(name)).collect();
-            let create = format!(include_str!("script/create_roles.sql"), roles = names.join(", "));
-            let set_up = [create, execute(&roles::with_prefix(prefix, set))].join("\n");
-            steps.push(if self.are_roles_optional { or_warn(&set_up) } else { set_up });
-        }
-        if !self.memberships.is_empty() {
-            steps.push(grant(self.memberships));
-        }
-        steps.extend(self.optional_memberships.chunks(1).map(|membership| or_warn(&grant(membership))));
-
+        steps.extend(roles.map(|prefix| self.roles(prefix, RoleSet::of(is_inbox, self.required_types))));
         self.frame(defaults::OUTBOX, &steps.join("\n"))
+    }
+
+    /// Sets up the roles and grants them. Their prefix is known only when the script runs.
+    fn roles(self, wanted: &RolePrefix, set: RoleSet) -> String {
+        let named = |role: &str| format!("role_prefix || '_{role}'");
+        let of_membership = |role: &str| named(role.rsplit('_').next().unwrap_or(role));
+
+        let names: Vec<_> = set.required_roles().map(named).collect();
+        let create = format!(include_str!("script/create_roles.sql"), roles = names.join(", "));
+        let privileges = format!(
+            "EXECUTE regexp_replace(replace({}, carriage_return, ''), 'outbox_(?=(?:{})[^_a-z])', role_prefix || '_', 'g');\n",
+            verbatim(&set.grants()),
+            roles::every_role().collect::<Vec<_>>().join("|")
+        );
+        let set_up = [create, privileges].join("\n");
+
+        let mut steps = vec![if self.are_roles_optional { or_warn(&set_up) } else { set_up }];
+        if !self.memberships.is_empty() {
+            steps.push(grant(self.memberships, of_membership));
+        }
+        steps.extend(self.optional_memberships.chunks(1).map(|membership| or_warn(&grant(membership, of_membership))));
+
+        let logins = self.memberships.iter().chain(self.optional_memberships).map(|it| literal(&it.login));
+        format!(
+            include_str!("script/roles.sql"),
+            wanted = literal(wanted.as_str()),
+            is_derived = self.is_prefix_derived,
+            logins = logins.collect::<Vec<_>>().join(", "),
+            steps = steps.join("\n")
+        )
     }
 
     /// Installs or upgrades a consumer's tables and functions.
@@ -187,8 +214,9 @@ fn execute(sql: &str) -> String {
     format!("EXECUTE replace({}, carriage_return, '');\n", verbatim(sql))
 }
 
-fn grant(memberships: &[Membership]) -> String {
-    let roles: Vec<_> = memberships.iter().map(|membership| literal(&membership.role)).collect();
+/// `role_name` makes the SQL expression for a role.
+fn grant(memberships: &[Membership], role_name: impl Fn(&str) -> String) -> String {
+    let roles: Vec<_> = memberships.iter().map(|membership| role_name(&membership.role)).collect();
     let logins: Vec<_> = memberships.iter().map(|membership| literal(&membership.login)).collect();
     format!(include_str!("script/grant_logins.sql"), roles = roles.join(", "), logins = logins.join(", "))
 }

@@ -6,8 +6,9 @@ use super::reconciling::Scheduling;
 use super::{Part, System};
 use crate::options::migrate::RoleArgs;
 use crate::options::usage::BadUsage;
+use crate::schema::role_prefix::{self, PrefixOrigin};
 use crate::schema::{self, Membership, RolePrefix, RoleSet, RolesError};
-use crate::store::Store;
+use crate::store::{Store, StoreError};
 
 /// What the application and `outbox run` need between them.
 const OUTBOX_SERVICE: &[&str] = &["producer", "dispatcher", "housekeeper"];
@@ -16,6 +17,7 @@ const INBOX_SERVICE: &[&str] = &["handler", "receiver", "dispatcher", "housekeep
 /// What `migrate` sets up for one outbox or inbox.
 pub(crate) struct Grants {
     pub(crate) prefix: RolePrefix,
+    pub(crate) prefix_origin: PrefixOrigin,
     pub(crate) memberships: Vec<Membership>,
     /// Those for default schedules. The producer's login may not exist on this server, which fails no migration.
     pub(crate) optional_memberships: Vec<Membership>,
@@ -24,6 +26,23 @@ pub(crate) struct Grants {
 }
 
 impl Grants {
+    /// The same with the prefix of this installation, which differs if another database has the derived one.
+    pub(crate) async fn in_database(&self, store: &Store) -> Result<Self, StoreError> {
+        let prefix = role_prefix::choose(store, &self.prefix, self.prefix_origin, &self.logins()).await?;
+
+        let renamed = |Membership { role, login }: &Membership| Membership {
+            role: role.replacen(&self.prefix.of(""), &prefix.of(""), 1),
+            login: login.clone(),
+        };
+        let memberships = self.memberships.iter().map(renamed).collect();
+        let optional_memberships = self.optional_memberships.iter().map(renamed).collect();
+        Ok(Self { prefix, memberships, optional_memberships, ..*self })
+    }
+
+    pub(crate) fn logins(&self) -> Vec<String> {
+        self.memberships.iter().chain(&self.optional_memberships).map(|membership| membership.login.clone()).collect()
+    }
+
     pub(crate) fn needs_responder(&self) -> bool {
         self.memberships.iter().any(|membership| membership.role == self.prefix.of("responder"))
     }
@@ -41,7 +60,7 @@ impl Grants {
 
 impl RoleArgs {
     pub(crate) const fn wants_roles(&self) -> bool {
-        self.roles.is_some()
+        self.roles.is_some() || self.separate_roles
     }
 
     /// `None` if neither roles nor logins are wanted. `wants_roles` is true after a typed `--roles`.
@@ -68,13 +87,22 @@ impl RoleArgs {
         let optional = &of_default_schedules(system, part) - &wanted;
         let are_roles_optional = !wants_roles && self.roles.is_none() && wanted.is_empty();
 
+        let prefix_origin = match (&self.roles, self.separate_roles) {
+            (Some(Some(_)), true) => {
+                return Err(BadUsage::new("--separate-roles chooses a prefix itself: remove the key or option `roles`"));
+            }
+            (Some(Some(_)), false) => PrefixOrigin::Given,
+            (_, true) => PrefixOrigin::Separated,
+            (_, false) => PrefixOrigin::Derived,
+        };
+
         let prefix = match self.roles.flatten() {
             Some(prefix) => prefix,
             None if are_roles_optional => match derived_prefix(system, part) {
                 Ok(prefix) if !optional.is_empty() => prefix,
                 _ => return Ok(None),
             },
-            None if system.has_file && !wanted.is_empty() => derived_prefix(system, part)?,
+            None if system.has_file && (!wanted.is_empty() || self.separate_roles && !optional.is_empty()) => derived_prefix(system, part)?,
             None if !wants_roles && wanted.is_empty() => return Ok(None),
             None if system.selected().len() == 1 => RolePrefix::default(),
             None => {
@@ -87,7 +115,7 @@ impl RoleArgs {
         let membership = |(login, role)| Membership { role: prefix.of(role), login };
         let [memberships, optional_memberships] =
             [wanted, optional].map(|set| set.into_iter().map(membership).collect());
-        Ok(Some(Grants { prefix, memberships, optional_memberships, are_roles_optional }))
+        Ok(Some(Grants { prefix, prefix_origin, memberships, optional_memberships, are_roles_optional }))
     }
 }
 

@@ -14,7 +14,7 @@ use crate::options::run::{ReceiveArgs, RunArgs};
 use crate::transport::routing::place;
 
 /// Options that describe one invocation, not the system.
-pub(super) const NOT_KEYS: [&str; 14] = [
+pub(super) const NOT_KEYS: [&str; 15] = [
     "config",
     "consumer",
     "counter-lag",
@@ -26,6 +26,7 @@ pub(super) const NOT_KEYS: [&str; 14] = [
     "log-format",
     "print",
     "remove-service",
+    "separate-roles",
     "service",
     "to",
     "waive-apply-for",

@@ -11,6 +11,7 @@ use crate::options::database::DatabaseArgs;
 use crate::options::migrate::MigrateArgs;
 use crate::options::usage::BadUsage;
 use crate::registry::services;
+use crate::schema::role_prefix::{self, PrefixOrigin};
 use crate::schema::{RolesError, Script};
 use crate::store::Store;
 use crate::system::grants::Grants;
@@ -75,7 +76,8 @@ fn print(wanted: &Installation, database: &DatabaseArgs, output: Output) -> anyh
     let event_types = wanted.event_types.as_ref().map(Subscription::names);
     let prefix = wanted.grants.as_ref().map(|grants| &grants.prefix);
     let mut script = Script::new(database.offline_schema()?, wanted.allows_another);
-    if let Some(Grants { memberships, optional_memberships, are_roles_optional, .. }) = &wanted.grants {
+    if let Some(Grants { prefix_origin, memberships, optional_memberships, are_roles_optional, .. }) = &wanted.grants {
+        script = script.derived_prefix(*prefix_origin != PrefixOrigin::Given);
         script = script.memberships(memberships).optional_memberships(optional_memberships, *are_roles_optional);
     }
     let sql = if wanted.is_consumer {
@@ -252,6 +254,7 @@ async fn set_apply_requirements(
 
 /// Sets up the roles, and grants them to their logins. Returns lines about that, and adds it to `document`.
 async fn grant(store: &Store, grants: &Grants, document: &mut serde_json::Value) -> anyhow::Result<String> {
+    let grants = &grants.in_database(store).await?;
     let Grants { prefix, optional_memberships, .. } = grants;
 
     let roles = match schema::install_roles(store, prefix).await {
@@ -301,7 +304,25 @@ async fn grant(store: &Store, grants: &Grants, document: &mut serde_json::Value)
             prefix.of("reader")
         );
     }
+
+    if grants.prefix_origin == PrefixOrigin::Separated {
+        text += &separate_roles(store, grants, document).await?;
+    }
     Ok(text)
+}
+
+/// Call it once the logins have their new roles. Returns lines about what is left to do.
+async fn separate_roles(store: &Store, grants: &Grants, document: &mut serde_json::Value) -> anyhow::Result<String> {
+    let text = "\nno other database's roles have privileges here";
+    let Some(statement) = role_prefix::separate(store, &grants.logins()).await? else {
+        return Ok(format!("{text}: revoke them from the logins that you granted them by hand"));
+    };
+
+    document["left_to_revoke"] = json!(statement);
+    Ok(format!(
+        "{text}, but these logins can still use the other database. Leave out any that serves it too, and run: {}",
+        safe(&statement)
+    ))
 }
 
 /// Returns a line about a grant that a default schedule lacks, and adds it to `document`.

@@ -97,7 +97,9 @@ impl PartMigration<'_> {
             let difference = self.try_to(findings::stored_settings(part, store).await).flatten();
             difference.inspect(|check| self.warn(&check.finding));
         }
-        if let Some(grants) = &wanted.grants {
+        if let Some(grants) = &wanted.grants
+            && let Some(grants) = &self.try_to(grants.in_database(store).await)
+        {
             if may_change_schema {
                 self.set_up_roles(grants, is_new).await;
             }

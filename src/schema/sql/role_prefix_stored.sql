@@ -1,0 +1,5 @@
+-- Called by schema::role_prefix. The stored prefix, and whether this role may choose one.
+-- Locks nothing.
+-- Never zero rows: always one.
+SELECT (SELECT i.role_prefix FROM outbox_identity AS i) AS prefix,
+       has_table_privilege('outbox_identity', 'UPDATE') AS "may_choose!"
