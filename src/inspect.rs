@@ -18,6 +18,7 @@ pub(crate) mod stats;
 pub(crate) mod surroundings;
 pub(crate) mod verify;
 pub(crate) mod waits;
+mod withheld;
 
 pub(crate) use audit::audit;
 pub(crate) use behind::behind;

@@ -360,7 +360,7 @@ impl<F> Handler<F> {
         connection: &mut PgConnection,
         applied: &mut Vec<(Outcome, Reply)>,
     ) -> Result<(), HandlerError> {
-        let mut tx = connection.begin().await.map_err(HandlerError::of("BEGIN failed"))?;
+        let mut tx = connection.begin().await.map_err(HandlerError::of_own_step("BEGIN failed"))?;
         let mut rest = messages;
         let deadline = Some(Deadline { at: limits.end_by, store: &self.store });
 

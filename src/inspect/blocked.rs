@@ -19,6 +19,7 @@ use sqlx::types::Json;
 use super::gate_kinds::{KindCounts, gate_kinds};
 use super::gates::{self, GateFilter, MOST_COUNTED};
 use super::sample::SETTINGS;
+use super::withheld::Withheld;
 use crate::message::{MessageId, Status, UnknownStatus};
 use crate::model::fingerprint::Fingerprint;
 use crate::model::gate_kind::GateKind;
@@ -213,6 +214,8 @@ impl<'a> Reader<'a> {
 
         let dead: Vec<_> = rows.iter().filter(|row| row.status == Status::Dead.as_str()).map(|row| row.id).collect();
         let kinds = gate_kinds(self.store, &dead).await?;
+        let errors: Vec<_> = rows.iter().map(|row| (row.id, row.last_error.as_deref())).collect();
+    let withheld = Withheld::of_last_errors(self.store, &errors).await?;
 
         let mut found = Vec::new();
         for row in rows {
@@ -220,9 +223,9 @@ impl<'a> Reader<'a> {
                 |error: UnknownStatus| StoreError::Row { step: "read", id: row.id, reason: error.to_string() };
             let status = row.status.parse().map_err(unknown)?;
 
-            let error = row.last_error.as_deref().unwrap_or_default();
+            let error = &withheld.last_error(row.id, row.last_error).unwrap_or_default();
             let is_deferred = row.error_code.as_deref() == Some(ErrorCode::Deferred.as_str());
-            let of_error = || Fingerprint::of(without_verdict(error));
+            let of_error = || withheld.fingerprint(row.id, without_verdict(error));
             let (state, cause) = match &row.hold_reason {
                 _ if status == Status::Dead => (HeadState::Dead, of_error()),
                 _ if !row.is_head => continue,
@@ -252,7 +255,7 @@ impl<'a> Reader<'a> {
                 aggregate_type: row.aggregate_type,
                 event_type: row.event_type,
                 cause: self.shared(cause),
-                gate_fingerprint: has_verdict.then(|| self.shared(Fingerprint::of(error))),
+                gate_fingerprint: has_verdict.then(|| self.shared(withheld.fingerprint(row.id, error))),
                 created_at: row.created_at,
                 since: row.since,
                 age_seconds: row.age_seconds,

@@ -7,6 +7,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use super::gate_kinds::{KindCounts, gate_kinds};
+use super::withheld::Withheld;
 use crate::inbox;
 use crate::inbox::effects::STEP;
 use crate::message::MessageId;
@@ -287,16 +288,22 @@ pub(crate) async fn dead_heads(
     let Some(last) = rows.last() else { return Ok(None) };
     *after = last.id;
 
-    let heads = rows.into_iter().map(|row| DeadHead {
-        death: Death { id: row.id, aggregate_id: row.aggregate_id, lease_version: row.lease_version },
-        aggregate_type: row.aggregate_type,
-        event_type: row.event_type,
-        attempts: row.attempts,
-        fingerprint: Fingerprint::of(row.last_error.as_deref().unwrap_or_default()),
-        last_error: row.last_error,
-        created_at: row.created_at,
-        due_at: row.due_at,
-        age_seconds: row.age_seconds,
+    let errors: Vec<_> = rows.iter().map(|row| (row.id, row.last_error.as_deref())).collect();
+    let withheld = Withheld::of_last_errors(store, &errors).await?;
+
+    let heads = rows.into_iter().map(|row| {
+        let last_error = withheld.last_error(row.id, row.last_error);
+        DeadHead {
+            death: Death { id: row.id, aggregate_id: row.aggregate_id, lease_version: row.lease_version },
+            aggregate_type: row.aggregate_type,
+            event_type: row.event_type,
+            attempts: row.attempts,
+            fingerprint: withheld.fingerprint(row.id, last_error.as_deref().unwrap_or_default()),
+            last_error,
+            created_at: row.created_at,
+            due_at: row.due_at,
+            age_seconds: row.age_seconds,
+        }
     });
     Ok(Some(heads.filter(|head| filter.takes(&head.fingerprint)).collect()))
 }

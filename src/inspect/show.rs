@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
+use super::withheld::Withheld;
 use crate::message::{MessageId, Status, UnknownStatus};
 use crate::model::target::HoldKind;
 use crate::store::{Store, StoreError, failed};
@@ -34,7 +35,7 @@ pub struct Row {
     pub lease_until: Option<DateTime<Utc>>,
     /// Fencing token.
     pub lease_version: i64,
-    /// Why the last attempt did not succeed.
+    /// Why the last attempt did not succeed. It has a handler's text only if the login may read payloads.
     pub last_error: Option<String>,
     /// When it became dead; `None` unless it is, or an operator set its status by hand.
     pub died_at: Option<DateTime<Utc>>,
@@ -132,6 +133,8 @@ pub(crate) async fn show(store: &Store, id: MessageId) -> Result<Option<Row>, St
 pub(crate) async fn rows(store: &Store, ids: &[MessageId]) -> Result<Vec<Row>, StoreError> {
     let rows =
         sqlx::query_file!("src/inspect/sql/show.sql", ids).fetch_all(store.executor()).await.map_err(failed("show"))?;
+    let errors: Vec<_> = rows.iter().map(|row| (row.id, row.last_error.as_deref())).collect();
+    let withheld = Withheld::of_last_errors(store, &errors).await?;
 
     let rows = rows.into_iter().map(|row| {
         let unknown = |error: UnknownStatus| StoreError::Row { step: "show", id: row.id, reason: error.to_string() };
@@ -160,7 +163,7 @@ pub(crate) async fn rows(store: &Store, ids: &[MessageId]) -> Result<Vec<Row>, S
             lease_owner: row.lease_owner,
             lease_until: row.lease_until,
             lease_version: row.lease_version,
-            last_error: row.last_error,
+            last_error: withheld.last_error(row.id, row.last_error),
             died_at: row.died_at,
             done_at: row.done_at,
             skip_reason: row.skip_reason,
@@ -187,7 +190,11 @@ pub(crate) struct Failure {
 /// The first and the last 19 failures of a message, oldest first.
 pub(crate) async fn failures(store: &Store, id: MessageId) -> Result<Vec<Failure>, StoreError> {
     let query = sqlx::query_file_as!(Failure, "src/inspect/sql/failures.sql", id);
-    query.fetch_all(store.executor()).await.map_err(failed("list failed attempts"))
+    let failures = query.fetch_all(store.executor()).await.map_err(failed("list failed attempts"))?;
+
+    let withheld = Withheld::of_failures(store, id).await?;
+    let with_text = |failure: Failure| Failure { error: withheld.failure(id, failure.number, failure.error), ..failure };
+    Ok(failures.into_iter().map(with_text).collect())
 }
 
 /// What the producer wrote, if the message became a gate when it was enqueued.

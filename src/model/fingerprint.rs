@@ -5,7 +5,7 @@
 
 use sha2::{Digest as _, Sha256};
 
-use crate::model::outcome::RESPONSE;
+use crate::model::outcome::{RESPONSE, without_response, without_verdict};
 
 /// Stands for what was removed.
 const REMOVED: &str = "*";
@@ -18,43 +18,62 @@ const QUOTES: [(char, char); 6] = [('"', '"'), ('\'', '\''), ('`', '`'), ('“',
 
 /// An error text without ids, numbers and quoted parts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Fingerprint(String);
+pub struct Fingerprint {
+    text: String,
+    /// Set if the text lacks what a handler has said, so that the key cannot be computed from it.
+    stored_key: Option<String>,
+}
 
 impl Fingerprint {
     /// Replaces each quoted part and each word containing a digit with `*`, and collapses
     /// whitespace. A handler's response keeps its status, and the words in its JSON strings.
     #[must_use]
     pub fn of(error: &str) -> Self {
-        Self(of_response(error).unwrap_or_else(|| normalized(error)))
+        Self::verbatim(of_response(error).unwrap_or_else(|| normalized(error)))
+    }
+
+    /// The key of an error's cause, if some readers cannot compute it, because they lack the handler's text.
+    pub(crate) fn key_to_store(error: &str) -> Option<String> {
+        error.contains(RESPONSE).then(|| Self::of(without_verdict(error)).key())
+    }
+
+    /// The cause of an error whose text is withheld, with the key that those see who may read it.
+    pub(crate) fn of_withheld(error: &str, key: &str) -> Self {
+        let summary = Self::of(without_verdict(error));
+        let text = format!("{}{RESPONSE}(withheld, cause {key})", without_response(&summary.text));
+        Self { text, stored_key: Some(key.to_owned()) }
     }
 
     /// For a text whose names are the cause.
     pub(crate) const fn verbatim(text: String) -> Self {
-        Self(text)
+        Self { text, stored_key: None }
     }
 
     /// Whether this is its key or its text.
     pub(crate) fn is(&self, key_or_text: &str) -> bool {
-        self.0 == key_or_text || self.key().eq_ignore_ascii_case(key_or_text)
+        self.text == key_or_text || self.key().eq_ignore_ascii_case(key_or_text)
     }
 
     /// Whether this text may be an error with this fingerprint, or a part of one.
     pub(crate) fn resembles(&self, text: &str) -> bool {
-        let own = words(&self.0);
+        let own = words(&self.text);
         let overlaps = |other: &String| !other.is_empty() && (own.contains(other) || other.contains(&own));
-        !own.is_empty() && [words(text), words(&Self::of(text).0)].iter().any(overlaps)
+        !own.is_empty() && [words(text), words(&Self::of(text).text)].iter().any(overlaps)
     }
 
     /// The normalized error message.
     #[must_use]
     pub fn text(&self) -> &str {
-        &self.0
+        &self.text
     }
 
     /// The short key that operators use: the first eight hexadecimal digits of its SHA-256.
     #[must_use]
     pub fn key(&self) -> String {
-        let digest = Sha256::digest(self.0.as_bytes());
+        if let Some(key) = &self.stored_key {
+            return key.clone();
+        }
+        let digest = Sha256::digest(self.text.as_bytes());
         format!("{:08x}", u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]))
     }
 }
@@ -67,7 +86,10 @@ fn words(text: &str) -> String {
 }
 
 fn normalized(text: &str) -> String {
-    without_quoted(text).split_whitespace().map(without_ids).collect::<Vec<_>>().join(" ")
+    let text = without_quoted(text);
+    let previous_words = std::iter::once("").chain(text.split_whitespace());
+    let word = |(word, previous): (&str, &str)| if previous == "(SQLSTATE" { word.to_owned() } else { without_ids(word) };
+    text.split_whitespace().zip(previous_words).map(word).collect::<Vec<_>>().join(" ")
 }
 
 /// `None` unless the error has the form `... HTTP 500 ...; response: ...`.
@@ -191,6 +213,7 @@ mod tests {
             ("  line one\n\tline  two ", "line one line two"),
             (r#"no folder "C:\\" and no "\"D:\\\"""#, "no folder * and no *"),
             (r#"{\"path\": \"C:\\\\\"} of \"a \\\"b\\\" c\""#, r"{\*: \*} of \*"),
+            ("it failed (SQLSTATE 23505) at row 7", "it failed (SQLSTATE 23505) at row *"),
             ("10.0.0.1:5432 refused", "* refused"),
             ("an “odd” and «odder» one", "an * and * one"),
             ("it's 'open", "it's 'open"),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::message::Message;
 use crate::model::backoff::{Backoff, jitter};
+use crate::model::url_secrets::without_url_secrets;
 
 /// Maximum length of a stored error, in characters.
 pub const MAX_ERROR_CHARS: usize = 500;
@@ -24,6 +25,9 @@ const UNAVAILABLE: &str = "destination unavailable: ";
 
 /// In an error, what follows this came from a handler and may quote the payload.
 pub(crate) const RESPONSE: &str = "; response: ";
+
+/// What the database leaves of that in `last_error`. See the SQL function `outbox_split_error`.
+pub(crate) const WITHHELD: &str = "(withheld)";
 
 /// The minimum delay of a handler's deferral.
 pub(crate) const MIN_DEFER: Duration = Duration::from_secs(1);
@@ -362,9 +366,9 @@ pub(crate) fn without_verdict(error: &str) -> &str {
 }
 
 /// A text that any row can hold: no NUL (PostgreSQL refuses it), at most [`MAX_ERROR_CHARS`] characters. A
-/// finalize must not fail because of the failure it reports.
+/// finalize must not fail because of the failure it reports. Its URLs lose their secrets.
 pub(crate) fn clean(text: &str) -> String {
-    text.chars().filter(|c| *c != '\0').take(MAX_ERROR_CHARS).collect()
+    without_url_secrets(text).chars().filter(|c| *c != '\0').take(MAX_ERROR_CHARS).collect()
 }
 
 #[cfg(test)]

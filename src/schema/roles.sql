@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 60 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 62 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -22,7 +22,7 @@ BEGIN
                       outbox_discard, outbox_subscription, outbox_direct_consumer, outbox_direct_route, outbox_debt,
                       outbox_repeat, outbox_unhandled, outbox_purge_bound, outbox_watermark, outbox_schedule,
                       outbox_reordered, outbox_absent, outbox_wait, outbox_reading, outbox_call, outbox_remote_type,
-                      outbox_restore, outbox_service, outbox_queue
+                      outbox_restore, outbox_service, outbox_queue, outbox_failure_text
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -47,7 +47,7 @@ GRANT SELECT, INSERT ON outbox_new_message TO outbox_producer;
 -- Dispatchers: where a message stands, never what it says. `outbox run`, `check`, `verify`
 GRANT SELECT, UPDATE (status, available_at, attempts, first_tried_at, lease_owner, lease_until, lease_version, parked,
                       last_error, died_at, newest_at_death, done_at, broker_message_id, broker_sequence, queue,
-                      done_below, lease_expired_at, error_code) ON outbox TO outbox_dispatcher;
+                      done_below, lease_expired_at, error_code, cause_key) ON outbox TO outbox_dispatcher;
 GRANT SELECT ON outbox_reopened TO outbox_dispatcher;
 GRANT SELECT, UPDATE (held_at) ON outbox_hold TO outbox_dispatcher;
 GRANT SELECT, UPDATE ON outbox_sample TO outbox_dispatcher;
@@ -69,7 +69,7 @@ GRANT SELECT ON outbox_destination, outbox_sample TO outbox_operator;
 -- `holds`, `audit`, `verify`
 GRANT SELECT (id, aggregate_type, aggregate_id, event_type, created_at, status, available_at, attempts, first_tried_at,
               lease_owner, lease_until, lease_version, parked, last_error, died_at, newest_at_death, done_at, skip_reason,
-              broker_message_id, broker_sequence, queue, size_bytes, ordered, lease_expired_at, error_code)
+              broker_message_id, broker_sequence, queue, size_bytes, ordered, lease_expired_at, error_code, cause_key)
     ON outbox TO outbox_reader;
 GRANT SELECT ON outbox_audit, outbox_destination, outbox_guard, outbox_hold, outbox_new_message, outbox_sample TO outbox_reader;
 
@@ -104,6 +104,9 @@ GRANT INSERT, UPDATE ON outbox_sample_history TO outbox_dispatcher;
 -- The history of failures, and the progress and last result of each scheduled reconciliation
 GRANT SELECT ON outbox_failure, outbox_reconciliation, outbox_schedule
     TO outbox_dispatcher, outbox_operator, outbox_reader;
+
+-- What a handler said at a failure is for those who may read payloads.
+GRANT SELECT ON outbox_failure_text TO outbox_dispatcher, outbox_operator;
 
 -- When a message became due, and which aggregate's guard a session waits for
 GRANT SELECT (scheduled_at) ON outbox TO outbox_reader;
@@ -177,7 +180,7 @@ BEGIN
                 'to create it as a member of outbox_reader, and run this again';
             RETURN;
     END;
-    IF (SELECT max(version) FROM outbox_migrations) <= 60 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 62 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_hold, outbox_replaced FROM outbox_responder;
     END IF;
     GRANT UPDATE (status, available_at, attempts, parked, died_at) ON outbox TO outbox_responder;
@@ -238,14 +241,14 @@ REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_deb
     outbox_repair, outbox_repaired, outbox_replay_digest, outbox_require_apply,
     outbox_require_apply_for, outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle,
     outbox_role_prefix, outbox_route_reaches, outbox_save_schedule, outbox_schedule_key,
-    outbox_server_key, outbox_set_waiting, outbox_settle_move, outbox_start_reading,
-    outbox_statement_sees_record, outbox_stop_waiting, outbox_store, outbox_store_admit,
-    outbox_store_alias, outbox_store_discards, outbox_store_event, outbox_store_gate,
-    outbox_store_insert, outbox_store_lock, outbox_store_lock_ids, outbox_store_records,
-    outbox_store_repeat, outbox_store_waits, outbox_stream, outbox_suspend_consumer,
-    outbox_test_request, outbox_truncate, outbox_unapplied, outbox_unhandled_among,
-    outbox_unordered, outbox_unskip, outbox_unskip_obstacle, outbox_wake, outbox_with_cause,
-    outbox_write_watermark FROM PUBLIC;
+    outbox_server_key, outbox_set_waiting, outbox_settle_move, outbox_split_error,
+    outbox_start_reading, outbox_statement_sees_record, outbox_stop_waiting, outbox_store,
+    outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_event,
+    outbox_store_gate, outbox_store_insert, outbox_store_lock, outbox_store_lock_ids,
+    outbox_store_records, outbox_store_repeat, outbox_store_waits, outbox_stream,
+    outbox_suspend_consumer, outbox_test_request, outbox_truncate, outbox_unapplied,
+    outbox_unhandled_among, outbox_unordered, outbox_unskip, outbox_unskip_obstacle, outbox_wake,
+    outbox_with_cause, outbox_write_watermark FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox_accept_server, outbox_admit, outbox_admit_service,
     outbox_apply_lock, outbox_await_restore, outbox_backfilled_from, outbox_begin_call,

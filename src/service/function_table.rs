@@ -200,10 +200,11 @@ impl FunctionTable {
             None if self.find(Key { content: Content::Payload, ..key }).is_some() => {
                 Err(HandlerError::invalid_payload(format!(
                     "{event_type} is a tombstone: handle it with Service::on_tombstone"
-                )))
+                ))
+                .in_own_words())
             }
             None if self.ignored.contains(event_type) => Ok(None),
-            None => Err(HandlerError::of("the event has no function")(format!(
+            None => Err(HandlerError::of_own_step("the event has no function")(format!(
                 "add {event_type} of the aggregate type {aggregate_type} with Service::on or Functions::on, or call \
                  Service::ignore"
             ))),
@@ -256,7 +257,8 @@ fn encode_result<R: Serialize + DeserializeOwned>(result: &R) -> Result<String, 
     if json.len() > MAX_BYTES {
         return Err(HandlerError::unstorable_result(
             "it exceeds 1 MiB as JSON: return only what the second step needs",
-        ));
+        )
+        .in_own_words());
     }
     Ok(json)
 }

@@ -7,6 +7,7 @@ BEGIN
     IF TG_OP = 'TRUNCATE' THEN
         DELETE FROM outbox_replaced WHERE true;
         DELETE FROM outbox_failure WHERE true;
+        DELETE FROM outbox_failure_text WHERE true;
         DELETE FROM outbox_call WHERE true;
         DELETE FROM outbox_cause WHERE true;
         DELETE FROM outbox_repeat WHERE true;
@@ -24,6 +25,9 @@ BEGIN
     END IF;
     IF EXISTS (SELECT FROM outbox_failure) THEN
         DELETE FROM outbox_failure AS f WHERE f.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_failure_text) THEN
+        DELETE FROM outbox_failure_text AS t WHERE t.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     END IF;
     IF EXISTS (SELECT FROM outbox_call) THEN
         DELETE FROM outbox_call AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));

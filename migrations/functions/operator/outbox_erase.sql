@@ -21,10 +21,11 @@ BEGIN
                 next_id, was.status USING ERRCODE = 'object_not_in_prerequisite_state';
         END IF;
         UPDATE outbox AS o
-        SET payload = 'null', headers = '{"outbox:body": "erased"}', last_error = NULL
+        SET payload = 'null', headers = '{"outbox:body": "erased"}', last_error = NULL, cause_key = NULL
         WHERE o.id = next_id;
         DELETE FROM outbox_replaced AS r WHERE r.message_id = next_id;
         DELETE FROM outbox_failure AS f WHERE f.message_id = next_id;
+        DELETE FROM outbox_failure_text AS t WHERE t.message_id = next_id;
         DELETE FROM outbox_call AS c WHERE c.message_id = next_id;
         WITH redacted AS (
             UPDATE outbox_audit AS a SET before = a.before - 'last_error'

@@ -30,6 +30,7 @@ BEGIN
     UPDATE outbox_repeat SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_replaced SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_failure SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_failure_text SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_call SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_response SET message_id = new_id WHERE message_id = old_id;
     -- This column has no index.

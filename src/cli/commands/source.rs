@@ -74,7 +74,7 @@ async fn change(args: &SourceArgs, reason: &str, database: &DatabaseArgs) -> any
         checked => checked?,
     }
 
-    let by = args.by.name();
+    let by = args.by.clone().name();
     let source = match (&args.set, args.expect_move) {
         (Some(name), _) => schema::set_source(&store, NewSource::Named(name), &by, reason).await?,
         (None, Some(duration)) => schema::source::confirm_original(&store, Some(duration), &by, reason).await?,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::message::{Message, MessageId};
+use crate::model::fingerprint::Fingerprint;
 use crate::model::outcome::{ErrorCode, Verdict};
 use crate::model::server::ServerStart;
 use crate::store::{Session, StoreError, failed, statement};
@@ -70,6 +71,7 @@ pub(crate) async fn finalize(session: &mut Session, tried: &[Settlement]) -> Res
     let verdicts = column(&rows, |row| row.name);
     let delays = column(&rows, |row| row.delay.min(MAX_DELAY).as_secs_f64());
     let errors = column(&rows, |row| row.error);
+    let cause_keys = column(&rows, |row| row.error.and_then(Fingerprint::key_to_store));
     let broker_message_ids = column(&rows, |row| row.broker_message_id);
     let broker_sequences = column(&rows, |row| row.broker_sequence);
 
@@ -94,6 +96,7 @@ pub(crate) async fn finalize(session: &mut Session, tried: &[Settlement]) -> Res
         ends_lane = &ends_lane,
         forced = &forced,
         error_codes = &error_codes as &[Option<&str>],
+        cause_keys = &cause_keys as &[Option<String>],
         servers = &servers as &[Option<ServerStart>],
     );
 

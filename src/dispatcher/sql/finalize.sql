@@ -2,7 +2,7 @@
 -- Locks each row, then its successor, FOR UPDATE SKIP LOCKED: a locked row delays no other.
 -- A row that is missing from the result was not written: see busy.sql.
 -- Parameters: ids, lease_versions, verdicts, delays, errors, broker_message_ids, broker_sequences
--- Parameters: queues, ends_lane, forced, error_codes, servers
+-- Parameters: queues, ends_lane, forced, error_codes, cause_keys, servers
 --
 -- lease_until is not compared: an expired lease that nobody took over still finalizes.
 --
@@ -22,21 +22,22 @@
 -- that a forgotten transaction cannot keep a sent message unfinished; sweep.sql then unparks.
 WITH verdict AS MATERIALIZED (
     SELECT v.id, v.lease_version, v.delay, v.error, v.broker_message_id, v.broker_sequence, v.ends_lane, v.forced,
-           v.error_code,
+           v.error_code, v.cause_key,
            CASE WHEN v.server <> pg_postmaster_start_time() THEN 'defer' ELSE v.verdict END AS verdict,
            CASE WHEN v.server <> pg_postmaster_start_time() THEN NULL ELSE v.queue END AS queue
     FROM unnest(@ids::bigint[], @lease_versions::bigint[], @verdicts::text[], @delays::double precision[],
                 @errors::text[], @broker_message_ids::text[], @broker_sequences::text[], @queues::text[],
-                @ends_lane::boolean[], @forced::boolean[], @error_codes::text[], @servers::timestamptz[])
+                @ends_lane::boolean[], @forced::boolean[], @error_codes::text[], @cause_keys::text[],
+                @servers::timestamptz[])
         AS v (id, lease_version, verdict, delay, error, broker_message_id, broker_sequence, queue,
-              ends_lane, forced, error_code, server)
+              ends_lane, forced, error_code, cause_key, server)
 ), asynchronous AS MATERIALIZED (
     SELECT set_config('synchronous_commit', 'off', true)
     WHERE NOT EXISTS (SELECT FROM verdict AS v WHERE v.verdict <> 'done')
 ), fenced AS MATERIALIZED (
     -- The verdicts whose row this statement has locked, and whose lease_version is still current.
     SELECT v.id, v.lease_version, v.verdict, v.delay, v.error, v.broker_message_id, v.broker_sequence, v.queue,
-           v.error_code, ready.id AS ready_id
+           v.error_code, v.cause_key, ready.id AS ready_id
     FROM verdict AS v
     -- LIMIT keeps conditions on the status out: with them, a plan made for an empty table would read a partial index
     -- from end to end to find one id.
@@ -78,6 +79,7 @@ WITH verdict AS MATERIALIZED (
         attempts = CASE WHEN f.verdict = 'defer' THEN greatest(o.attempts - 1, 0) ELSE o.attempts END,
         last_error = f.error,
         error_code = f.error_code,
+        cause_key = f.cause_key,
         done_at = CASE WHEN f.verdict = 'done' THEN now() END,
         died_at = CASE WHEN f.verdict = 'dead' THEN now() END,
         -- found only if one of them is dead

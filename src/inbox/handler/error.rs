@@ -41,7 +41,7 @@ const CONNECTION_EXCEPTION: &str = "08";
 
 /// Why a message was not applied. `?` converts any error into one that is retried.
 ///
-/// Its text is stored in `last_error`, and is not logged. A service's application can log it with
+/// Its text is stored for those who may read payloads, and is not logged. A service's application can log it with
 /// [`on_error`](crate::service::Service::on_error).
 #[derive(Debug)]
 pub struct HandlerError {
@@ -49,6 +49,8 @@ pub struct HandlerError {
     cause: Cause,
     retry: Retry,
     is_not_executed: bool,
+    /// The cause is a text of this crate or of its SQL functions, which quotes no payload.
+    is_own_text: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -167,7 +169,17 @@ impl HandlerError {
     }
 
     fn new(summary: &'static str, cause: impl Into<Cause>, retry: Retry) -> Self {
-        Self { summary, cause: cause.into(), retry, is_not_executed: false }
+        Self { summary, cause: cause.into(), retry, is_not_executed: false, is_own_text: false }
+    }
+
+    /// Lets everybody see the text, also in the log.
+    pub(crate) fn in_own_words(self) -> Self {
+        Self { is_own_text: true, ..self }
+    }
+
+    /// The failure of a step that sends nothing of the message to the database.
+    pub(crate) fn of_own_step<E: Into<Cause>>(summary: &'static str) -> impl Fn(E) -> Self {
+        move |error| Self::of(summary)(error).in_own_words()
     }
 
     pub(crate) fn of<E: Into<Cause>>(summary: &'static str) -> impl Fn(E) -> Self {
@@ -177,7 +189,7 @@ impl HandlerError {
     /// A call that began at this time may have been executed, and another could be too. This is an exception to P7.
     pub(super) fn key_expired(called_at: DateTime<Utc>) -> Self {
         let called_at = called_at.to_rfc3339_opts(SecondsFormat::Secs, true);
-        Self::new(KEY_EXPIRED, format!("look at the provider for a call since {called_at}"), Retry::Never)
+        Self::new(KEY_EXPIRED, format!("look at the provider for a call since {called_at}"), Retry::Never).in_own_words()
     }
 
     /// A call has succeeded, but a retry of its second step would have to repeat it.
@@ -193,11 +205,13 @@ impl HandlerError {
     /// The function's transaction was rolled back under it. Each later statement has committed by itself,
     /// and a retry would repeat that (P10). So this replaces whatever the function has returned.
     pub(super) fn transaction_ended(returned: Option<Self>) -> Self {
-        Self::new(TRANSACTION_ENDED, TransactionEnded(returned.map(|error| error.cause)), Retry::Never)
+        let is_own_text = returned.as_ref().is_none_or(|error| error.is_own_text);
+        let cause = TransactionEnded(returned.map(|error| error.cause));
+        Self { is_own_text, ..Self::new(TRANSACTION_ENDED, cause, Retry::Never) }
     }
 
     pub(super) fn timed_out() -> Self {
-        Self::of(TIMED_OUT)("the call was cancelled, because it exceeded its timeout")
+        Self::of_own_step(TIMED_OUT)("the call was cancelled, because it exceeded its timeout")
     }
 
     pub(super) fn is_timed_out(&self) -> bool {
@@ -226,7 +240,7 @@ impl HandlerError {
             (chosen, _) => chosen,
         };
 
-        let error = format!("{}{RESPONSE}{self}", self.summary);
+        let error = self.stored_as(self.summary);
         match retry {
             Retry::WithBackoff => (Outcome::Backoff { error }, Reply::FromHandler),
             Retry::After(delay) | Retry::AfterThrottling(delay) => {
@@ -244,13 +258,28 @@ impl HandlerError {
 
     /// The outcome of a throttled call. Unlike a deferral, it never spends an attempt (P7).
     pub(super) fn into_throttling(self) -> (Outcome, Reply) {
-        let error = format!("{}{RESPONSE}{self}", self.summary);
+        let error = self.stored_as(self.summary);
         (Outcome::Unavailable { trouble: Trouble::Throttled, error }, Reply::Pause)
     }
 
     fn into_outage(self) -> (Outcome, Reply) {
-        let error = format!("the database is unavailable{RESPONSE}{self}");
+        let error = self.stored_as("the database is unavailable");
         (Outcome::Unavailable { trouble: Trouble::Internal, error }, Reply::None)
+    }
+
+    /// The error for `last_error`. Only what precedes [`RESPONSE`] is shown to every reader.
+    fn stored_as(&self, summary: &str) -> String {
+        if self.is_own_text {
+            return format!("{summary}: {self}");
+        }
+
+        let server_error = self.downcast_ref::<Box<dyn DatabaseError>>();
+        let facts = match server_error.map(|error| (error.code(), error.constraint())) {
+            Some((Some(code), Some(constraint))) => format!(" (SQLSTATE {code}, constraint {constraint})"),
+            Some((Some(code), None)) => format!(" (SQLSTATE {code})"),
+            _ => String::new(),
+        };
+        format!("{summary}{facts}{RESPONSE}{self}")
     }
 
     fn symptom(&self) -> Option<Symptom> {

@@ -246,7 +246,7 @@ impl<F> Handler<F> {
             Some(result) => {
                 let stored = self.call_records.end_try(message, TryEnding::Answered(&result)).await;
                 let rejected =
-                    |_| HandlerError::unstorable_result("the database's encoding lacks one of its characters");
+                    |_| HandlerError::unstorable_result("the database's encoding lacks one of its characters").in_own_words();
                 stored.map_err(|error| self.reported(message, rejected(error)))?;
             }
         }

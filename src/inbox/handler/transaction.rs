@@ -140,16 +140,16 @@ impl Applier {
         connection: &mut PgConnection,
         idempotency_key: &str,
     ) -> Result<bool, HandlerError> {
-        let mut tx = connection.begin().await.map_err(HandlerError::of("BEGIN failed"))?;
+        let mut tx = connection.begin().await.map_err(HandlerError::of_own_step("BEGIN failed"))?;
         let (_, is_new) = self.record(&mut tx, idempotency_key).await?;
-        tx.rollback().await.map_err(HandlerError::of("ROLLBACK failed"))?;
+        tx.rollback().await.map_err(HandlerError::of_own_step("ROLLBACK failed"))?;
         Ok(!is_new)
     }
 
     /// Returns the transaction's id, and whether the message is new.
     async fn record(&self, tx: &mut PgConnection, idempotency_key: &str) -> Result<(i64, bool), HandlerError> {
         let apply = sqlx::query_as(AssertSqlSafe(Arc::clone(&self.apply))).bind(idempotency_key);
-        apply.fetch_one(tx).await.map_err(HandlerError::of(APPLY_FAILED))
+        apply.fetch_one(tx).await.map_err(HandlerError::of_own_step(APPLY_FAILED))
     }
 
     /// Checks and commits. A COMMIT alone reports success for an aborted transaction, and outside of one.
@@ -181,7 +181,7 @@ impl Applier {
 /// sqlx has then only released that savepoint, and the connection must be closed.
 pub(crate) fn ensure_ended(connection: &PgConnection) -> Result<(), HandlerError> {
     if connection.is_in_transaction() {
-        return Err(HandlerError::of("the function left a savepoint open")("commit it, or drop it"));
+        return Err(HandlerError::of_own_step("the function left a savepoint open")("commit it, or drop it"));
     }
     Ok(())
 }

@@ -157,6 +157,7 @@ fn dispatcher() -> Vec<Probe> {
         ends_lane = NO_FLAGS,
         forced = NO_FLAGS,
         error_codes = NO_TEXTS,
+        cause_keys = NO_TEXTS,
         servers = &[] as &[ServerStart],
     );
     let renew = query_file!(

@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::endpoint::Endpoint;
 use crate::model::outcome::{MIN_DEFER, Outcome, RESPONSE, Trouble};
 use crate::model::reply::{INVALID_PAYLOAD, NO_CONNECTION, NOT_READY, Reply, WITH_RETRY_AFTER};
+use crate::model::url_secrets::without_url_secrets;
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 const MAX_RESULTS_BYTES: usize = 4 << 20;
@@ -148,6 +149,7 @@ pub(super) fn excerpt(body: &[u8], mut secrets: Vec<String>) -> String {
             text = text.replace(&form, "***");
         }
     }
+    let text = without_url_secrets(&text);
     let text = text.split(is_blank).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
     match text.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => format!("{}...", &text[..end]),
