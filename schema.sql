@@ -70,7 +70,8 @@ CREATE TABLE outbox (
     done_below bigint,
     lease_expired_at timestamp with time zone,
     error_code text,
-    scheduled_at timestamp with time zone
+    scheduled_at timestamp with time zone,
+    cause_key text
 ) WITH (
     fillfactor=80,
     autovacuum_vacuum_scale_factor=0.01,
@@ -433,6 +434,17 @@ CREATE INDEX outbox_failure_age ON outbox_failure USING btree (failed_at);
 CREATE INDEX outbox_failure_open ON outbox_failure USING btree (message_id)
     WHERE is_open;
 
+--- table outbox_failure_text
+CREATE TABLE outbox_failure_text (
+    message_id bigint NOT NULL,
+    number bigint NOT NULL,
+    text text NOT NULL
+);
+
+--- constraint outbox_failure_text_pkey on outbox_failure_text
+ALTER TABLE outbox_failure_text ADD CONSTRAINT outbox_failure_text_pkey
+    PRIMARY KEY (message_id, number);
+
 --- table outbox_gap
 CREATE TABLE outbox_gap (
     source text COLLATE "C" NOT NULL,
@@ -499,7 +511,11 @@ CREATE TABLE outbox_identity (
     one boolean NOT NULL DEFAULT true,
     source text COLLATE "C" NOT NULL DEFAULT outbox_location(),
     location text NOT NULL DEFAULT outbox_location(),
-    waits_for_predecessors boolean NOT NULL DEFAULT true
+    waits_for_predecessors boolean NOT NULL DEFAULT true,
+    move_expected_until timestamp with time zone,
+    original_source text COLLATE "C",
+    role_prefix text,
+    former_role_prefixes text[] NOT NULL DEFAULT '{}'::text[]
 );
 
 --- constraint outbox_identity_one_row on outbox_identity
@@ -543,6 +559,16 @@ CREATE TABLE outbox_purge_bound (
 --- constraint outbox_purge_bound_pkey on outbox_purge_bound
 ALTER TABLE outbox_purge_bound ADD CONSTRAINT outbox_purge_bound_pkey
     PRIMARY KEY (slot);
+
+--- table outbox_queue
+CREATE TABLE outbox_queue (
+    address text COLLATE "C" NOT NULL,
+    is_inherited boolean NOT NULL DEFAULT false
+);
+
+--- constraint outbox_queue_pkey on outbox_queue
+ALTER TABLE outbox_queue ADD CONSTRAINT outbox_queue_pkey
+    PRIMARY KEY (address);
 
 --- table outbox_reading
 CREATE TABLE outbox_reading (
@@ -1103,6 +1129,28 @@ BEGIN
     WHERE m.id = ANY (ids)
     ORDER BY m.aggregate_id, m.id
     ON CONFLICT DO NOTHING;
+END
+$function$;
+
+--- function outbox_admit(text, text[])
+CREATE OR REPLACE FUNCTION outbox_admit(own_source text, addresses text[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    pause text;
+BEGIN
+    PERFORM outbox_settle_move();
+    pause := outbox_pause(own_source, addresses);
+    IF pause IS NOT NULL THEN
+        RAISE EXCEPTION '%', pause USING ERRCODE = 'OBOX2';
+    END IF;
+
+    IF NOT addresses <@ ARRAY(SELECT q.address COLLATE "default" FROM outbox_queue AS q) THEN
+        INSERT INTO outbox_queue (address) SELECT DISTINCT unnest(addresses) ORDER BY 1 ON CONFLICT DO NOTHING;
+    END IF;
 END
 $function$;
 
@@ -1694,7 +1742,8 @@ DECLARE
         'where only the first call is true: call that function once, not for each row', wanted);
 BEGIN
     -- Each statement of the call stack is quoted after "SQL", from the innermost outward.
-    IF concat(current_query(), regexp_replace(callers, '^.*\moutbox_apply\M', '')) ~*
+    IF (SELECT o.headers ->> 'outbox:source' FROM outbox AS o WHERE o.id = wanted) IS DISTINCT FROM 'test'
+        OR concat(current_query(), regexp_replace(callers, '^.*\moutbox_apply\M', '')) ~*
         ('(^|\nSQL[^"\n]*")(\s|/\*([^*]|\*+[^*/])*\*+/|--[^\n]*\n|(begin|start|set)\M[^;]*;)*'
          || '(with|insert|update|delete|merge)\M')
     THEN
@@ -2717,6 +2766,27 @@ BEGIN
 END
 $function$;
 
+--- function outbox_confirm_original(text, text, interval)
+CREATE OR REPLACE FUNCTION outbox_confirm_original(operator_name text, why text, move_within interval)
+ RETURNS text
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    kept outbox_identity;
+BEGIN
+    INSERT INTO outbox_identity (source, move_expected_until) VALUES (outbox_audited_source(), now() + move_within)
+    ON CONFLICT (one) DO UPDATE SET location = excluded.location, move_expected_until = excluded.move_expected_until
+    RETURNING * INTO kept;
+
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    VALUES (operator_name, 'source', 'outbox', 'outbox', why, jsonb_build_object('source', kept.source),
+            jsonb_strip_nulls(jsonb_build_object('source', kept.source, 'move_expected_until', kept.move_expected_until)));
+    RETURN kept.source;
+END
+$function$;
+
 --- function outbox_decide_call(bigint[], bigint[], text, text, text, text, text)
 CREATE OR REPLACE FUNCTION outbox_decide_call(ids bigint[], lease_versions bigint[], expected_status text, decision text, answer text, operator_name text, why text)
  RETURNS void
@@ -2799,6 +2869,7 @@ BEGIN
     IF TG_OP = 'TRUNCATE' THEN
         DELETE FROM outbox_replaced WHERE true;
         DELETE FROM outbox_failure WHERE true;
+        DELETE FROM outbox_failure_text WHERE true;
         DELETE FROM outbox_call WHERE true;
         DELETE FROM outbox_cause WHERE true;
         DELETE FROM outbox_repeat WHERE true;
@@ -2817,6 +2888,9 @@ BEGIN
     IF EXISTS (SELECT FROM outbox_failure) THEN
         DELETE FROM outbox_failure AS f WHERE f.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     END IF;
+    IF EXISTS (SELECT FROM outbox_failure_text) THEN
+        DELETE FROM outbox_failure_text AS t WHERE t.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
     IF EXISTS (SELECT FROM outbox_call) THEN
         DELETE FROM outbox_call AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     END IF;
@@ -2828,6 +2902,24 @@ BEGIN
     END IF;
     DELETE FROM outbox_cause AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     RETURN NULL;
+END
+$function$;
+
+--- function outbox_discarded_among(text[])
+CREATE OR REPLACE FUNCTION outbox_discarded_among(event_types text[])
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    RETURN (SELECT 'the inbox would discard ' || string_agg(DISTINCT t.name, ', ' ORDER BY t.name)
+                   || ', although there are functions for them: add each type to `event-type` in outbox.toml, and '
+                   || 'run `outbox migrate`'
+            FROM unnest(event_types) AS t (name)
+            WHERE EXISTS (SELECT FROM outbox_subscription)
+              AND NOT EXISTS (SELECT FROM outbox_subscription AS s
+                              WHERE s.event_type = regexp_replace(t.name COLLATE "C", '([.]v[0-9]+)+$', '')));
 END
 $function$;
 
@@ -3159,10 +3251,11 @@ BEGIN
                 next_id, was.status USING ERRCODE = 'object_not_in_prerequisite_state';
         END IF;
         UPDATE outbox AS o
-        SET payload = 'null', headers = '{"outbox:body": "erased"}', last_error = NULL
+        SET payload = 'null', headers = '{"outbox:body": "erased"}', last_error = NULL, cause_key = NULL
         WHERE o.id = next_id;
         DELETE FROM outbox_replaced AS r WHERE r.message_id = next_id;
         DELETE FROM outbox_failure AS f WHERE f.message_id = next_id;
+        DELETE FROM outbox_failure_text AS t WHERE t.message_id = next_id;
         DELETE FROM outbox_call AS c WHERE c.message_id = next_id;
         WITH redacted AS (
             UPDATE outbox_audit AS a SET before = a.before - 'last_error'
@@ -3894,8 +3987,8 @@ BEGIN
 END
 $function$;
 
---- function outbox_leave_route(integer, text, text)
-CREATE OR REPLACE FUNCTION outbox_leave_route(consumer integer, type_name text, dispatcher text)
+--- function outbox_leave_route(integer, text)
+CREATE OR REPLACE FUNCTION outbox_leave_route(consumer integer, type_name text)
  RETURNS void
  LANGUAGE plpgsql
 AS $function$
@@ -3942,7 +4035,7 @@ BEGIN
         FROM (TABLE page
               UNION ALL
               SELECT o.id, o.aggregate_type, NULL, NULL FROM outbox AS o WHERE o.status = 'processing') AS m
-        WHERE route.aggregate_type IN ('', m.aggregate_type) AND m.skip_reason IS NULL
+        WHERE m.skip_reason IS NULL AND outbox_route_owes(route, m.id, m.aggregate_type)
     )
     SELECT missed.ids, last.done_at AS last_done_at, last.id AS last_id INTO listed
     FROM missed
@@ -4286,8 +4379,13 @@ BEGIN
           WHERE (d.consumer_id, d.aggregate_id, d.message_id) = (c.id, m.aggregate_id, m.id)
           UNION ALL
           SELECT FROM outbox_direct_route AS r
-          WHERE r.consumer_id = c.id AND r.aggregate_type IN ('', m.aggregate_type)
-            AND (m.done_at, m.id) > (r.unlisted_since, r.unlisted_after));
+          WHERE r.consumer_id = c.id AND (m.done_at, m.id) > (r.unlisted_since, r.unlisted_after)
+            AND outbox_route_owes(r, m.id, m.aggregate_type)
+            AND NOT EXISTS (
+                SELECT FROM outbox_direct_route AS own
+                WHERE r.aggregate_type = '' AND NOT r.is_routed AND NOT r.is_declared
+                  AND (own.consumer_id, own.aggregate_type) = (r.consumer_id, m.aggregate_type)
+                  AND own.is_routed AND m.done_at >= own.since));
 END
 $function$;
 
@@ -4349,6 +4447,43 @@ BEGIN
         WHEN problem ~ '^payload' THEN '--payload-file'
         WHEN problem ~ '^headers' THEN '--headers-file'
         ELSE '--remove-header or --headers-file' END;
+END
+$function$;
+
+--- function outbox_pause(text, text[])
+CREATE OR REPLACE FUNCTION outbox_pause(own_source text DEFAULT NULL::text, addresses text[] DEFAULT '{}'::text[])
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    stored outbox_identity;
+    inherited text;
+BEGIN
+    SELECT * INTO stored FROM outbox_identity;
+    IF stored.location <> outbox_location() THEN
+        -- A database that was never used, such as a test's copy of a template, can harm nobody.
+        IF stored.move_expected_until > now()
+            OR NOT (EXISTS (SELECT FROM outbox_queue) OR EXISTS (SELECT FROM outbox_received)
+                    OR EXISTS (SELECT FROM outbox_received_expired) OR EXISTS (SELECT FROM outbox_purge_bound)
+                    OR EXISTS (SELECT FROM outbox AS o WHERE o.lease_version > 0))
+        THEN
+            RETURN NULL;
+        END IF;
+        RETURN 'this database was restored, upgraded or copied, so it neither sends nor receives. If it is the '
+            'original, run `outbox restore` if it has lost commits, and otherwise `outbox source --keep --reason '
+            'TEXT`. If it is a copy, run `outbox source --renew --reason TEXT`';
+    END IF;
+
+    IF own_source = stored.original_source THEN
+        RETURN 'this database is a copy, but this process has the source of its original: restart it, without '
+            '--source or the key `source`';
+    END IF;
+
+    SELECT min(q.address) INTO inherited FROM outbox_queue AS q WHERE q.is_inherited AND q.address = ANY (addresses);
+    RETURN 'this database is a copy, and ' || inherited || ' belongs to its original: give the copy its own. If '
+        'both are meant to use it, as shards are, run `outbox source --keep --share-queues --reason TEXT`';
 END
 $function$;
 
@@ -5209,8 +5344,15 @@ DECLARE
     has_failed CONSTANT boolean :=
         OLD.status = 'processing' AND NEW.status IN ('pending', 'dead') AND NEW.last_error IS NOT NULL;
     is_retried CONSTANT boolean := has_failed AND NEW.status = 'pending';
-    next_number bigint;
+    error record;
+    failure_number bigint;
 BEGIN
+    error := outbox_split_error(OLD.last_error);
+    IF error.text IS NOT NULL AND NEW.last_error = error.withheld AND NEW.status = OLD.status THEN
+        -- This is that second UPDATE.
+        RETURN NULL;
+    END IF;
+
     IF OLD.status = 'dead' AND NEW.status <> 'dead' AND EXISTS (
         SELECT FROM outbox_wait AS w WHERE w.aggregate_id = OLD.aggregate_id AND w.message_id = OLD.id)
     THEN
@@ -5230,14 +5372,22 @@ BEGIN
     -- The lock on the message serializes these writes.
     UPDATE outbox_failure AS f SET is_open = is_retried
     WHERE (f.message_id, f.number) = (NEW.id, 1) AND f.is_open <> is_retried;
+
+    error := outbox_split_error(NEW.last_error);
+    failure_number := outbox_failed_tries(NEW.id) + has_failed::integer;
+    IF error.text IS NOT NULL THEN
+        UPDATE outbox AS o SET last_error = error.withheld WHERE o.id = NEW.id AND o.last_error = NEW.last_error;
+        INSERT INTO outbox_failure_text (message_id, number, text) VALUES (NEW.id, failure_number, left(error.text, 500))
+        ON CONFLICT (message_id, number) DO UPDATE SET text = excluded.text;
+    END IF;
+
     IF has_failed THEN
-        next_number := outbox_failed_tries(NEW.id) + 1;
         INSERT INTO outbox_failure (message_id, number, is_open, error_code, error)
-        VALUES (NEW.id, next_number, is_retried AND next_number = 1, NEW.error_code,
-                left(NEW.last_error, 500))
+        VALUES (NEW.id, failure_number, is_retried AND failure_number = 1, NEW.error_code, left(error.withheld, 500))
         ON CONFLICT DO NOTHING;
-        IF next_number > 20 THEN
-            DELETE FROM outbox_failure AS f WHERE (f.message_id, f.number) = (NEW.id, next_number - 19);
+        IF failure_number > 20 THEN
+            DELETE FROM outbox_failure AS f WHERE (f.message_id, f.number) = (NEW.id, failure_number - 19);
+            DELETE FROM outbox_failure_text AS t WHERE (t.message_id, t.number) = (NEW.id, failure_number - 19);
         END IF;
     END IF;
     RETURN NULL;
@@ -5349,7 +5499,7 @@ BEGIN
         ORDER BY c.inbox
     LOOP
         IF route.is_routed THEN
-            PERFORM outbox_leave_route(route.consumer_id, route.aggregate_type, NEW.reported_by);
+            PERFORM outbox_leave_route(route.consumer_id, route.aggregate_type);
         -- A consumer of all types is not on their route while another dispatcher sends some elsewhere.
         ELSIF route.aggregate_type <> '' OR NOT has_lost_types THEN
             UPDATE outbox_direct_route AS r SET is_routed = true
@@ -5654,6 +5804,7 @@ BEGIN
     UPDATE outbox_repeat SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_replaced SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_failure SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_failure_text SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_call SET message_id = new_id WHERE message_id = old_id;
     UPDATE outbox_response SET message_id = new_id WHERE message_id = old_id;
     -- This column has no index.
@@ -6178,6 +6329,37 @@ BEGIN
 END
 $function$;
 
+--- function outbox_role_prefix(text, boolean, text[], boolean)
+CREATE OR REPLACE FUNCTION outbox_role_prefix(wanted text, is_derived boolean, logins text[], separates boolean)
+ RETURNS text
+ LANGUAGE plpgsql
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    -- With the suffix, it has no more than the 50 characters of any prefix.
+    stem CONSTANT text := left(wanted, 43);
+    stored CONSTANT text := (SELECT i.role_prefix FROM outbox_identity AS i);
+    candidate text := CASE WHEN is_derived AND stored ~ ('^' || stem || '_[0-9a-f]{6}$') THEN stored ELSE wanted END;
+    is_used_here boolean;
+BEGIN
+    WHILE is_derived LOOP
+        SELECT s.is_used_here INTO is_used_here FROM outbox_shared_roles() AS s WHERE s.prefix = candidate;
+        EXIT WHEN NOT FOUND;
+        EXIT WHEN is_used_here AND NOT separates AND NOT EXISTS (
+            SELECT FROM pg_roles AS login
+            WHERE login.rolname = ANY (logins) AND NOT EXISTS (
+                SELECT FROM pg_roles AS r
+                WHERE r.rolname ~ ('^' || candidate || '_[a-z]+$') AND pg_has_role(login.oid, r.oid, 'USAGE')));
+        candidate := stem || '_' || left(md5(candidate || '/' || current_database()), 6);
+    END LOOP;
+
+    IF stored IS DISTINCT FROM (CASE WHEN is_derived THEN candidate END) THEN
+        UPDATE outbox_identity SET role_prefix = CASE WHEN is_derived THEN candidate END WHERE one;
+    END IF;
+    RETURN candidate;
+END
+$function$;
+
 --- function outbox_route_inboxes(jsonb)
 CREATE OR REPLACE FUNCTION outbox_route_inboxes(routes jsonb)
  RETURNS TABLE(aggregate_type text, destination text, inbox text)
@@ -6189,6 +6371,22 @@ BEGIN
     SELECT r.key, r.value, unnest(string_to_array(r.value, '+'))
     FROM jsonb_each_text(routes) AS r
     WHERE starts_with(r.value, 'inbox:');
+END
+$function$;
+
+--- function outbox_route_owes(outbox_direct_route, bigint, text)
+CREATE OR REPLACE FUNCTION outbox_route_owes(route outbox_direct_route, message_id bigint, aggregate_type text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    IF route.aggregate_type NOT IN ('', aggregate_type) THEN
+        RETURN false;
+    END IF;
+    RETURN route.is_declared
+        OR aggregate_type <> ALL (outbox_required_types())
+           AND NOT EXISTS (SELECT FROM outbox_applied AS a WHERE a.message_id = outbox_route_owes.message_id);
 END
 $function$;
 
@@ -6297,6 +6495,76 @@ BEGIN
 END
 $function$;
 
+--- function outbox_settle_move()
+CREATE OR REPLACE FUNCTION outbox_settle_move()
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    is_expected boolean;
+    drawn CONSTANT text := right(gen_random_uuid()::text, 12);
+BEGIN
+    IF NOT EXISTS (SELECT FROM outbox_identity AS i WHERE i.location <> outbox_location())
+        OR outbox_pause() IS NOT NULL
+    THEN
+        RETURN;
+    END IF;
+
+    SELECT i.move_expected_until > now() INTO is_expected
+    FROM outbox_identity AS i WHERE i.location <> outbox_location() FOR UPDATE;
+    IF NOT FOUND THEN
+        -- Another session was first.
+        RETURN;
+    ELSIF is_expected THEN
+        PERFORM outbox_confirm_original(session_user, 'the move was expected', NULL);
+        RETURN;
+    END IF;
+
+    -- Its entry looks like that of a new installation, which is the only kind that a test cleaner can empty.
+    UPDATE outbox_identity SET source = drawn, location = DEFAULT, move_expected_until = NULL WHERE one;
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    VALUES (session_user, 'source', 'outbox', 'outbox', 'a copy of an unused database', '{}',
+            jsonb_build_object('source', drawn));
+END
+$function$;
+
+--- function outbox_shared_roles()
+CREATE OR REPLACE FUNCTION outbox_shared_roles()
+ RETURNS TABLE(prefix text, is_used_here boolean, other_databases text[])
+ LANGUAGE sql
+ STABLE
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+    SELECT left(r.rolname, -length('_dispatcher')),
+           EXISTS (SELECT FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS acl
+                   WHERE p.oid = 'outbox_raise_horizon'::regproc AND acl.grantee = r.oid),
+           used.elsewhere
+    FROM pg_roles AS r
+    CROSS JOIN LATERAL (
+        SELECT ARRAY(SELECT d.datname::text FROM pg_database AS d
+                     WHERE d.datname <> current_database()
+                       AND d.oid IN (SELECT s.dbid FROM pg_shdepend AS s
+                                     WHERE (s.refclassid, s.refobjid, s.deptype) = ('pg_authid'::regclass, r.oid, 'a'))
+                     ORDER BY d.datname)) AS used (elsewhere)
+    WHERE r.rolname LIKE '%\_dispatcher' AND used.elsewhere <> '{}'
+$function$;
+
+--- function outbox_split_error(text)
+CREATE OR REPLACE FUNCTION outbox_split_error(error text, OUT withheld text, OUT text text)
+ RETURNS record
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+DECLARE
+    separator CONSTANT text := '; response: ';
+    placeholder CONSTANT text := '(withheld)';
+    place CONSTANT integer := nullif(strpos(error, separator), 0);
+BEGIN
+    text := nullif(substr(error, place + length(separator)), placeholder);
+    withheld := coalesce(left(error, place - 1) || separator || placeholder, error);
+END
+$function$;
+
 --- function outbox_start_reading(text)
 CREATE OR REPLACE FUNCTION outbox_start_reading(queue_name text)
  RETURNS void
@@ -6366,6 +6634,7 @@ DECLARE
     has_sourceless CONSTANT boolean := 'outbox:unknown' = ANY (sources);
     has_foreign CONSTANT boolean := array_position(outbox_ids, NULL) IS NOT NULL;
     is_inbox boolean;
+    has_moved boolean;
     subscribed text[];
     unversioned text;
     discarded text[];
@@ -6380,8 +6649,9 @@ DECLARE
 BEGIN
     SELECT EXISTS (SELECT FROM pg_trigger AS t
                    WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox'),
-           ARRAY(SELECT s.event_type FROM outbox_subscription AS s)
-    INTO is_inbox, subscribed;
+           ARRAY(SELECT s.event_type FROM outbox_subscription AS s),
+           cardinality(sources) > 0 AND (SELECT i.location FROM outbox_identity AS i WHERE i.one) <> outbox_location()
+    INTO is_inbox, subscribed, has_moved;
     IF NOT is_inbox THEN
         RAISE EXCEPTION 'schema % is an outbox, which would send received messages again: create '
             'an inbox with `outbox migrate --inbox --schema NAME`', current_schema()
@@ -6397,6 +6667,14 @@ BEGIN
         RAISE EXCEPTION 'the arrays differ in length: give each one element per message'
             USING ERRCODE = 'invalid_parameter_value';
     END IF;
+
+    -- A provider's event comes through the application's API, which a pause leaves running.
+    IF has_moved AND are_external THEN
+        PERFORM outbox_settle_move();
+    ELSIF has_moved THEN
+        PERFORM outbox_admit(NULL, '{}');
+    END IF;
+
     -- The caller acknowledges the messages after the commit.
     IF current_setting('synchronous_commit') = 'off' THEN
         PERFORM set_config('synchronous_commit', 'on', true);
@@ -7430,6 +7708,9 @@ REVOKE EXECUTE ON FUNCTION outbox_add_consumer(text, text[], timestamp with time
 --- revoke EXECUTE on outbox_add_debts(integer, timestamp with time zone, bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_add_debts(integer, timestamp with time zone, bigint[]) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_admit(text, text[])
+REVOKE EXECUTE ON FUNCTION outbox_admit(text, text[]) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_admit_service(text, text[], boolean)
 REVOKE EXECUTE ON FUNCTION outbox_admit_service(text, text[], boolean) FROM PUBLIC;
 
@@ -7574,6 +7855,9 @@ REVOKE EXECUTE ON FUNCTION outbox_compat_verdict(outbox_verdict) FROM PUBLIC;
 --- revoke EXECUTE on outbox_complete_rename(integer)
 REVOKE EXECUTE ON FUNCTION outbox_complete_rename(integer) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_confirm_original(text, text, interval)
+REVOKE EXECUTE ON FUNCTION outbox_confirm_original(text, text, interval) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_decide_call(bigint[], bigint[], text, text, text, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_decide_call(bigint[], bigint[], text, text, text, text, text) FROM PUBLIC;
 
@@ -7582,6 +7866,9 @@ REVOKE EXECUTE ON FUNCTION outbox_declare_remote_types(text[], text[]) FROM PUBL
 
 --- revoke EXECUTE on outbox_delete_replaced()
 REVOKE EXECUTE ON FUNCTION outbox_delete_replaced() FROM PUBLIC;
+
+--- grant EXECUTE on outbox_discarded_among(text[])
+GRANT EXECUTE ON FUNCTION outbox_discarded_among(text[]) TO PUBLIC;
 
 --- grant EXECUTE on outbox_dispatcher_without_debts(text)
 GRANT EXECUTE ON FUNCTION outbox_dispatcher_without_debts(text) TO PUBLIC;
@@ -7700,8 +7987,8 @@ REVOKE EXECUTE ON FUNCTION outbox_last_tried(text, text, bigint) FROM PUBLIC;
 --- revoke EXECUTE on outbox_lease_schedule(text, text, bigint, interval)
 REVOKE EXECUTE ON FUNCTION outbox_lease_schedule(text, text, bigint, interval) FROM PUBLIC;
 
---- revoke EXECUTE on outbox_leave_route(integer, text, text)
-REVOKE EXECUTE ON FUNCTION outbox_leave_route(integer, text, text) FROM PUBLIC;
+--- revoke EXECUTE on outbox_leave_route(integer, text)
+REVOKE EXECUTE ON FUNCTION outbox_leave_route(integer, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_list_debts(integer, integer)
 REVOKE EXECUTE ON FUNCTION outbox_list_debts(integer, integer) FROM PUBLIC;
@@ -7753,6 +8040,9 @@ REVOKE EXECUTE ON FUNCTION outbox_own_identity(bigint, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_parse(text, text, text, text, text, text[], boolean, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_parse(text, text, text, text, text, text[], boolean, boolean) FROM PUBLIC;
+
+--- grant EXECUTE on outbox_pause(text, text[])
+GRANT EXECUTE ON FUNCTION outbox_pause(text, text[]) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_percent_decode(text)
 REVOKE EXECUTE ON FUNCTION outbox_percent_decode(text) FROM PUBLIC;
@@ -7928,8 +8218,14 @@ REVOKE EXECUTE ON FUNCTION outbox_resend_copy(bigint, bigint[]) FROM PUBLIC;
 --- revoke EXECUTE on outbox_resend_obstacle(bigint, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_resend_obstacle(bigint, boolean) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_role_prefix(text, boolean, text[], boolean)
+REVOKE EXECUTE ON FUNCTION outbox_role_prefix(text, boolean, text[], boolean) FROM PUBLIC;
+
 --- grant EXECUTE on outbox_route_inboxes(jsonb)
 GRANT EXECUTE ON FUNCTION outbox_route_inboxes(jsonb) TO PUBLIC;
+
+--- revoke EXECUTE on outbox_route_owes(outbox_direct_route, bigint, text)
+REVOKE EXECUTE ON FUNCTION outbox_route_owes(outbox_direct_route, bigint, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_route_reaches(jsonb, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_route_reaches(jsonb, text, text) FROM PUBLIC;
@@ -7955,8 +8251,17 @@ GRANT EXECUTE ON FUNCTION outbox_set_local(text, text) TO PUBLIC;
 --- revoke EXECUTE on outbox_set_waiting(boolean)
 REVOKE EXECUTE ON FUNCTION outbox_set_waiting(boolean) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_settle_move()
+REVOKE EXECUTE ON FUNCTION outbox_settle_move() FROM PUBLIC;
+
+--- grant EXECUTE on outbox_shared_roles()
+GRANT EXECUTE ON FUNCTION outbox_shared_roles() TO PUBLIC;
+
 --- grant SELECT on outbox_sleep
 GRANT SELECT ON outbox_sleep TO PUBLIC;
+
+--- revoke EXECUTE on outbox_split_error(text)
+REVOKE EXECUTE ON FUNCTION outbox_split_error(text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_start_reading(text)
 REVOKE EXECUTE ON FUNCTION outbox_start_reading(text) FROM PUBLIC;

@@ -440,6 +440,19 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxinboxhealed
           console_url: *overview
 
+      # It lasts until an operator has answered. The minute lets `outbox restore` do that right after a start.
+      - alert: OutboxPaused
+        expr: max by (namespace, outbox) (outbox_paused{job="outbox"}) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}The database may be a copy, so delivery is paused.
+          description: Say whether it is the original. `outbox check` names the cause and the command.
+          runbook_url: docs/operations/runbook.md#outboxpaused
+          console_url: *overview
+
       # Expected while a new route is rolled out; 10 minutes let that finish. A ticket, because the other
       # dispatcher keeps sending. The maximum drops `instance`, so a replaced pod does not reset `for`.
       - alert: OutboxRouteConflict

@@ -217,6 +217,7 @@ tests:
       - {series: 'outbox_order_inversions_total{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '0+1x34'}
       - {series: 'outbox_outcomes_total{job="outbox", namespace="prod", outbox="shard-1", instance="a", class="unclassified"}', values: '0+1x34'}
       - {series: 'outbox_route_conflicts{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x34'}
+      - {series: 'outbox_paused{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x34'}
       - {series: 'outbox_receiver_paused{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x34'}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="sns:t", filter="attributes"}', values: '1x34'}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="sns:t", filter="unknown"}', values: '1x34'}
@@ -235,6 +236,7 @@ tests:
       - {series: 'outbox_order_inversions_total{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
       - {series: 'outbox_outcomes_total{job="outbox", namespace="prod", outbox="shard-2", instance="a", class="unclassified"}', values: '0x34'}
       - {series: 'outbox_route_conflicts{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
+      - {series: 'outbox_paused{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
       - {series: 'outbox_receiver_paused{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="sns:t", filter="attributes"}', values: '0x34'}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="sns:t", filter="unknown"}', values: '0x34'}
@@ -253,6 +255,7 @@ tests:
       - {series: 'outbox_order_inversions_total{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
       - {series: 'outbox_outcomes_total{job="outbox", namespace="staging", outbox="shard-1", instance="a", class="unclassified"}', values: '0x34'}
       - {series: 'outbox_route_conflicts{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
+      - {series: 'outbox_paused{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
       - {series: 'outbox_receiver_paused{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="sns:t", filter="attributes"}', values: '0x34'}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="sns:t", filter="unknown"}', values: '0x34'}
@@ -273,6 +276,7 @@ tests:
           - {labels: '{alertname="OutboxOrderInversion", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxUnclassified", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxRouteConflict", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
+          - {labels: '{alertname="OutboxPaused", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxReceiverPaused", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxClaimSlow", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxUnsafeAttributes", severity="page", namespace="prod", outbox="shard-1", queue="sns:t"}', value: 1}

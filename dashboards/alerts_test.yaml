@@ -1373,6 +1373,24 @@ tests:
               console_url: http://127.0.0.1:9470/
       - {eval_time: 13m, alertname: OutboxRouteConflict}
 
+  - name: a paused database pages until it is confirmed
+    interval: 15s
+    input_series:
+      - {series: 'outbox_paused{job="outbox", instance="a"}', values: '0x20'}
+      - {series: 'outbox_paused{job="outbox", instance="b"}', values: '0x3 1x8 0x8'}
+    alert_rule_test:
+      - {eval_time: 1m45s, alertname: OutboxPaused}
+      - eval_time: 2m
+        alertname: OutboxPaused
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: The database may be a copy, so delivery is paused.
+              description: Say whether it is the original. `outbox check` names the cause and the command.
+              runbook_url: docs/operations/runbook.md#outboxpaused
+              console_url: http://127.0.0.1:9470/
+      - {eval_time: 4m, alertname: OutboxPaused}
+
   - name: a service under another job raises a ticket until it is relabelled
     interval: 1m
     input_series:

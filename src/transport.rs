@@ -220,7 +220,10 @@ impl Transports {
                 let topics = sns::connect::connect_lazy(&self.aws, &routes, source, timeout).await?;
                 Box::new(if self.sns_safe_attributes { topics.with_safe_attributes() } else { topics })
             }
-            Kind::Inbox => Box::new(inbox::InboxPublisher::new(&routes, self.inboxes.clone().ok_or(UNSET)?, source)),
+            Kind::Inbox => {
+                let logins = self.inboxes.clone().ok_or(UNSET)?;
+                Box::new(inbox::InboxPublisher::of_outbox(&routes, logins, source, store.cloned()))
+            }
             #[cfg(feature = "webhook")]
             Kind::Webhook => {
                 Box::new(webhook::WebhookPublisher::new(self.webhooks.clone().ok_or(UNSET)?, source, timeout)?)
@@ -240,7 +243,6 @@ impl Transports {
     }
 
     /// The findings of `outbox check` for the routes of one kind. It sends no message.
-    #[cfg_attr(not(feature = "kafka"), expect(unused_variables, reason = "only Kafka's checks read the outbox"))]
     async fn check_kind(&self, kind: Kind, routes: &Routes, store: Option<&Store>) -> Option<Vec<Check>> {
         let (timeout, rate) = (self.publish_timeout, self.expected_rate);
         Some(match kind {
@@ -251,7 +253,7 @@ impl Transports {
                 let checks = sns::check::checks(&self.aws, routes, timeout, rate).await;
                 if self.sns_safe_attributes { sns::with_safe_attributes(checks) } else { checks }
             }
-            Kind::Inbox => inbox::checks(routes, self.inboxes.clone()?).await,
+            Kind::Inbox => inbox::checks(routes, self.inboxes.clone()?, store).await,
             #[cfg(feature = "webhook")]
             Kind::Webhook => self.webhooks.as_ref()?.checks().await,
             #[cfg(feature = "kafka")]

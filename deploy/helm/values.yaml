@@ -130,7 +130,6 @@ defaults:
     roles: true # create the roles, and refresh their privileges
     rolePrefix: "" # default: `outbox`; for an inbox, its name with _ for -
     another: false # set it for every outbox that shares its database with another
-    orderGuard: false # no effect: every outbox has the order guard
     # Outboxes only: the service's own handler applies these aggregate types, without an inbox.
     # requireApplyFor: [order] # removing a type does not undo it
     # Inboxes only: a message is done only once its handler has committed outbox_apply.

@@ -136,7 +136,7 @@ impl Adoption {
         let column = self.column(self.mapping.payload.as_deref());
         if column.is_none() && kind == "bytea" {
             let warning = "--payload yields bytea, which is sent as hex: wrap it in convert_from() or encode()";
-            found.warnings.push(warning.to_owned());
+            found.ask_unless(self.previous.is_some(), warning.to_owned());
         }
 
         let kind = column.map_or(&kind, |column| &column.kind);
@@ -160,7 +160,7 @@ impl Adoption {
             ("move a leading key such as $type", format!("{} > {}", leading(body), leading(normalized))),
         ] {
             if let rows @ 1.. = count(tx, &format!("{normalized} IS NOT NULL AND {condition}")).await? {
-                found.warnings.push(format!("jsonb will {change} (rows: {rows}): {OPTIONS}"));
+                found.ask_unless(self.previous.is_some(), format!("jsonb will {change} (rows: {rows}): {OPTIONS}"));
             }
         }
         Ok(())
@@ -188,10 +188,11 @@ impl Adoption {
                     _ => "with an expression of type timestamptz",
                 };
                 let rows = if pending > 0 { format!(" (unsent rows in the future: {pending})") } else { String::new() };
-                found.warnings.push(format!(
+                let finding = format!(
                     "`{name}` may delay a message, but each is sent immediately{rows}: add --available-at {time}, or \
                      --ignore {name}"
-                ));
+                );
+                found.ask_unless(!is_delay || pending == 0 || self.previous.is_some(), finding);
             }
         }
         Ok(())

@@ -20,16 +20,19 @@ use crate::store::{Session, Store, StoreError};
 #[doc(hidden)]
 impl Store {
     #[deprecated(since = "0.5.0", note = "use `operator::Action::retry`")]
+    #[cfg(feature = "internals")]
     pub async fn retry(&self, id: MessageId, by: &str, reason: Option<&str>) -> Result<(), AnswerError> {
         resolve_one(self, id, Answer::Retry, by, reason).await
     }
 
     #[deprecated(since = "0.5.0", note = "use `operator::Action::replace`")]
+    #[cfg(feature = "internals")]
     pub async fn replace(&self, id: MessageId, payload: &str, by: &str, reason: &str) -> Result<(), AnswerError> {
         self.replace_contents(id, NewContents { payload: Some(payload), ..NewContents::default() }, by, reason).await
     }
 
     #[deprecated(since = "0.5.0", note = "use `operator::Action::replace`")]
+    #[cfg(feature = "internals")]
     pub async fn replace_contents(
         &self,
         id: MessageId,
@@ -47,6 +50,7 @@ impl Store {
     }
 
     #[deprecated(since = "0.5.0", note = "use `operator::Plan`")]
+    #[cfg(feature = "internals")]
     pub async fn answer(
         &self,
         deaths: &[Death],

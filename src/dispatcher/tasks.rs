@@ -28,7 +28,7 @@ pub(super) mod placing;
 pub(crate) mod purge;
 pub(crate) mod recovery;
 pub(super) mod reporter;
-pub(crate) mod route_lease;
+pub(super) mod route_lease;
 pub(super) mod sampler;
 
 /// Delays between retries while the database is unavailable.

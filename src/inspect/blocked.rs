@@ -215,7 +215,7 @@ impl<'a> Reader<'a> {
         let dead: Vec<_> = rows.iter().filter(|row| row.status == Status::Dead.as_str()).map(|row| row.id).collect();
         let kinds = gate_kinds(self.store, &dead).await?;
         let errors: Vec<_> = rows.iter().map(|row| (row.id, row.last_error.as_deref())).collect();
-    let withheld = Withheld::of_last_errors(self.store, &errors).await?;
+        let withheld = Withheld::of_last_errors(self.store, &errors).await?;
 
         let mut found = Vec::new();
         for row in rows {

@@ -193,7 +193,8 @@ pub(crate) async fn failures(store: &Store, id: MessageId) -> Result<Vec<Failure
     let failures = query.fetch_all(store.executor()).await.map_err(failed("list failed attempts"))?;
 
     let withheld = Withheld::of_failures(store, id).await?;
-    let with_text = |failure: Failure| Failure { error: withheld.failure(id, failure.number, failure.error), ..failure };
+    let with_text =
+        |failure: Failure| Failure { error: withheld.failure(id, failure.number, failure.error), ..failure };
     Ok(failures.into_iter().map(with_text).collect())
 }
 

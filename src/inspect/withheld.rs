@@ -27,7 +27,10 @@ fn summary(error: &str) -> Option<&str> {
 
 impl Withheld {
     /// For the last error of each of these messages. It runs no statement unless one withholds a text.
-    pub(super) async fn of_last_errors(store: &Store, errors: &[(MessageId, Option<&str>)]) -> Result<Self, StoreError> {
+    pub(super) async fn of_last_errors(
+        store: &Store,
+        errors: &[(MessageId, Option<&str>)],
+    ) -> Result<Self, StoreError> {
         let withholding = errors.iter().filter(|(_, error)| error.and_then(summary).is_some());
         Self::read(store, &withholding.map(|(id, _)| *id).collect::<Vec<_>>(), 1).await
     }

@@ -200,7 +200,11 @@ impl ConfigError {
 impl DispatcherConfig {
     /// How long after a claim was sent a publish may start at the latest: it must not outlive the lease (P6).
     pub(crate) const fn start_within(&self) -> Duration {
-        self.lease.saturating_sub(self.publish_timeout).saturating_sub(FINALIZE_MARGIN)
+        let window = self.lease.saturating_sub(self.publish_timeout).saturating_sub(FINALIZE_MARGIN);
+
+        // After a timeout, a handler takes up to a second to ask what became of its function's transaction. A lease
+        // that is too short to spare that has been chosen for a quick takeover.
+        if window.as_secs() >= 5 { window.saturating_sub(Duration::from_secs(1)) } else { window }
     }
 
     /// Lengthens the lease, and the default grace period, as far as the publish timeout needs.

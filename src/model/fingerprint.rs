@@ -88,7 +88,8 @@ fn words(text: &str) -> String {
 fn normalized(text: &str) -> String {
     let text = without_quoted(text);
     let previous_words = std::iter::once("").chain(text.split_whitespace());
-    let word = |(word, previous): (&str, &str)| if previous == "(SQLSTATE" { word.to_owned() } else { without_ids(word) };
+    let word =
+        |(word, previous): (&str, &str)| if previous == "(SQLSTATE" { word.to_owned() } else { without_ids(word) };
     text.split_whitespace().zip(previous_words).map(word).collect::<Vec<_>>().join(" ")
 }
 

@@ -45,7 +45,10 @@ mod tests {
     fn a_url_loses_its_query_and_its_credentials() {
         for (error, left) in [
             ("for url (https://pay.test/v1?apikey=s3&a=1): reset", "for url (https://pay.test/v1?***): reset"),
-            ("Max retries exceeded with url: /charge?key=s3 (Caused", "Max retries exceeded with url: /charge?*** (Caused"),
+            (
+                "Max retries exceeded with url: /charge?key=s3 (Caused",
+                "Max retries exceeded with url: /charge?*** (Caused",
+            ),
             ("postgres://ann:p@s3@db:5432/shop is down", "postgres://***@db:5432/shop is down"),
             (r#"{"url":"https:\/\/s3@pay.test\/?k=s3","n":1}"#, r#"{"url":"https:\/\/***@pay.test\/?***","n":1}"#),
             (r#"\"http://h/?s3\" failed"#, r#"\"http://h/?***\" failed"#),
@@ -56,7 +59,8 @@ mod tests {
 
     #[test]
     fn other_text_stays_whole() {
-        for error in ["is it up/down? no", "add `?sslmode=require`", "https://h:8443/users/ann@shop.test", "a@b: 1/2."] {
+        for error in ["is it up/down? no", "add `?sslmode=require`", "https://h:8443/users/ann@shop.test", "a@b: 1/2."]
+        {
             assert_eq!(without_url_secrets(error), error);
         }
     }

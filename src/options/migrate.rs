@@ -14,9 +14,6 @@ pub(crate) const ALL_EVENT_TYPES: &str = "*";
 pub(crate) struct MigrateArgs {
     #[command(flatten)]
     pub(crate) roles: RoleArgs,
-    /// Has no effect: every outbox has the order guard
-    #[arg(long = "order-guard", hide = true)]
-    _order_guard: bool,
     /// Install the consumer schema instead of an outbox: the function `outbox_deduplicate` and its
     /// tables
     #[arg(long)]

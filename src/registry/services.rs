@@ -4,21 +4,17 @@
 //! between two releases.
 
 use super::lease::route_leases;
-use crate::store::{Store, StoreError, failed};
+use crate::store::{Store, StoreError, failed, has_sqlstate};
 
 const READ_ONLY_TRANSACTION: &str = "25006";
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 const UNDEFINED_COLUMN: &str = "42703";
 const UNDEFINED_TABLE: &str = "42P01";
 
-fn has_code(error: &sqlx::Error, codes: &[&str]) -> bool {
-    error.as_database_error().and_then(sqlx::error::DatabaseError::code).is_some_and(|code| codes.contains(&&*code))
-}
-
 /// Records that the service lists this outbox or inbox. A session that could not dispatch it records nothing.
 pub(crate) async fn record(store: &Store, service: &str) -> Result<(), StoreError> {
     match sqlx::query_file!("src/registry/sql/service_record.sql", service).execute(store.executor()).await {
-        Err(error) if has_code(&error, &[INSUFFICIENT_PRIVILEGE, READ_ONLY_TRANSACTION]) => Ok(()),
+        Err(error) if has_sqlstate(&error, &[INSUFFICIENT_PRIVILEGE, READ_ONLY_TRANSACTION]) => Ok(()),
         recorded => recorded.map(drop).map_err(failed("record the service")),
     }
 }
@@ -52,7 +48,7 @@ pub(crate) async fn remove(store: &Store, services: &[String]) -> Result<Vec<Str
 /// The services that this outbox or inbox belongs to, whatever its schema version, and as far as the login can tell.
 pub(crate) async fn owners(store: &Store) -> Result<Vec<String>, StoreError> {
     match sqlx::query_file_scalar!("src/registry/sql/service_owners.sql").fetch_all(store.executor()).await {
-        Err(error) if has_code(&error, &[UNDEFINED_TABLE, INSUFFICIENT_PRIVILEGE]) => running_services(store).await,
+        Err(error) if has_sqlstate(&error, &[UNDEFINED_TABLE, INSUFFICIENT_PRIVILEGE]) => running_services(store).await,
         owners => owners.map_err(failed("read the services")),
     }
 }
@@ -61,16 +57,24 @@ pub(crate) async fn owners(store: &Store) -> Result<Vec<String>, StoreError> {
 async fn running_services(store: &Store) -> Result<Vec<String>, StoreError> {
     const UNREADABLE: [&str; 3] = [UNDEFINED_TABLE, UNDEFINED_COLUMN, INSUFFICIENT_PRIVILEGE];
     match route_leases(store).await {
-        Err(StoreError::Query { source, .. }) if has_code(&source, &UNREADABLE) => Ok(Vec::new()),
+        Err(StoreError::Query { source, .. }) if has_sqlstate(&source, &UNREADABLE) => Ok(Vec::new()),
         leases => Ok(leases?.into_iter().filter_map(|lease| lease.service).collect()),
     }
 }
 
-/// Whether this installation has no message, and none of these services has used it. One that is older than this
+/// Whether this installation has finished no message, and none of these services has used it. One that is older than this
 /// record, or that the login may not read, is not new.
 pub(crate) async fn is_new_to(store: &Store, services: &[String]) -> Result<bool, StoreError> {
     match sqlx::query_file_scalar!("src/registry/sql/service_is_new.sql", services).fetch_one(store.executor()).await {
-        Err(error) if has_code(&error, &[UNDEFINED_TABLE, INSUFFICIENT_PRIVILEGE]) => Ok(false),
+        Err(error) if has_sqlstate(&error, &[UNDEFINED_TABLE, INSUFFICIENT_PRIVILEGE]) => Ok(false),
         is_new => is_new.map_err(failed("read the services")),
+    }
+}
+
+/// Whether it has unfinished messages, as far as the login can tell.
+pub(crate) async fn has_backlog(store: &Store) -> Result<bool, StoreError> {
+    match sqlx::query_file_scalar!("src/registry/sql/service_backlog.sql").fetch_one(store.executor()).await {
+        Err(error) if has_sqlstate(&error, &[UNDEFINED_TABLE, INSUFFICIENT_PRIVILEGE]) => Ok(false),
+        has_backlog => has_backlog.map_err(failed("search for unfinished messages")),
     }
 }

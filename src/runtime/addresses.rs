@@ -32,7 +32,7 @@ impl Setup {
     }
 
     /// Where it sends, and what it reads.
-    pub(super) fn addresses(&self) -> Vec<String> {
+    pub(crate) fn addresses(&self) -> Vec<String> {
         let read = match &self.inflow {
             Some(Inflow::Topics { cluster: Some(cluster), subscription }) => {
                 subscription.topics.iter().map(|topic| cluster.address(topic)).collect()

@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::time::Duration;
 
+use tokio::time::timeout;
+
+use super::consumers::consumer_checks;
 use super::host::{Host, ServicePart};
 use super::mistakes::{check_file_name, check_route_names};
 use super::setup::{DeliveryTarget, Inflow, LeftTypes, Setup, To};
@@ -193,6 +196,7 @@ impl Setup {
             checks.extend(schema::pause::check(&store, self.source.as_deref(), &self.addresses()).await);
             checks.extend(self.check_other_dispatchers(&store).await);
             checks.extend(self.check_event_types(&store).await);
+            checks.extend(Box::pin(consumer_checks(self, &store)).await);
         }
 
         let source = match &self.source {
@@ -316,9 +320,19 @@ impl Setup {
 
         let mut checks = vec![check_route_conflicts(store, routes.clone()).await];
         if self.inflow.is_some() {
-            checks.extend(check_shared_inbox(store, &self.source_queues(), &routes).await);
+            // With another queue and another handler, only a second name shows that it is no new release.
+            let shared = check_shared_inbox(store, &self.source_queues(), &routes).await;
+            let is_of_another_service = !shared.is_empty() && self.has_other_owner(store).await;
+            let state = if is_of_another_service { State::Problem } else { State::Warning };
+            checks.extend(shared.into_iter().map(|check| Check { state, ..check }));
         }
         checks
+    }
+
+    async fn has_other_owner(&self, store: &Store) -> bool {
+        let Some(listing) = &self.listing else { return false };
+        let owners = registry::services::owners(store).await.unwrap_or_default();
+        owners.iter().any(|owner| *owner != listing.service)
     }
 
     /// Refuses functions whose events the inbox discards.
@@ -349,14 +363,13 @@ impl Setup {
     /// Whether the program's options are meant for an inbox where there is an outbox, or the reverse. That is no
     /// usage error while the schema is still to be migrated. A failed query is left to the other checks.
     async fn mismatch_of_options(&self, store: &Store) -> Option<(String, Cause)> {
-        let check = async {
-            let finding = self.misplaced_option(store).await?;
-            Some((
-                finding,
-                if schema::check_schema(store).await.is_ok() { Cause::Usage } else { Cause::OutdatedSchema },
-            ))
+        // A diversion is never left to a timeout.
+        let finding = match self.diversion(store).await {
+            Some(finding) => finding,
+            None => timeout(MISMATCH_TIMEOUT, Box::pin(self.misplaced_option(store))).await.ok()??,
         };
-        tokio::time::timeout(MISMATCH_TIMEOUT, Box::pin(check)).await.ok()?
+        let is_migrated = timeout(MISMATCH_TIMEOUT, schema::check_schema(store)).await.is_ok_and(|it| it.is_ok());
+        Some((finding, if is_migrated { Cause::Usage } else { Cause::OutdatedSchema }))
     }
 
     /// Whether `--to` would take messages away from real consumers (P1).
@@ -364,7 +377,7 @@ impl Setup {
         if !matches!(self.target, Some(DeliveryTarget::Lines(_))) {
             return None;
         }
-        match registry::real_destinations(store).await {
+        match registry::real_destinations(&store.clone().with_query_timeout()).await {
             Ok(names) if names.is_empty() => None,
             Ok(names) => Some(format!(
                 "these messages go to {}, and --to would mark them as sent without delivering them: use a database \
@@ -376,9 +389,6 @@ impl Setup {
     }
 
     async fn misplaced_option(&self, store: &Store) -> Option<String> {
-        if let Some(finding) = self.diversion(store).await {
-            return Some(finding);
-        }
         if !detect(store).await.ok()? {
             return self.inflow.is_some().then(|| ReceiverError::NotAnInbox.to_string());
         }

@@ -14,8 +14,8 @@ use crate::transport::routing::Routing;
 
 const NAME: &str = "inbox behind";
 
-/// At most one finding for each consumer. Never worse than a warning, since only a running dispatcher
-/// lets an inbox catch up. A role that may not read the record gets no finding.
+/// At most one finding for each consumer. An inbox that is behind is only a warning, since only a running
+/// dispatcher lets it catch up. A role that may not read the record gets no finding.
 pub(crate) async fn consumer_checks(setup: &Setup, store: &Store) -> Vec<Check> {
     let routes = &route_table(setup);
     let read = async {
@@ -76,7 +76,8 @@ fn check_joining(recorded: &[Consumer], routes: &RouteTable) -> Vec<Check> {
     checks
 }
 
-/// Warns if the routes lack a consumer, which stays recorded.
+/// Warns if the routes lack a consumer, which stays recorded. They must not replace its direct route by a queue or a
+/// handler while it is owed messages, since no link would keep new ones from overtaking those (P2, P12).
 fn check_dropped(consumer: &Consumer, backlog: Backlog, routes: &RouteTable) -> Option<Check> {
     let is_dropped = |route: &&ConsumerRoute| destinations(routes, route).iter().any(|to| !has_inbox(to, consumer));
     let dropped: Vec<_> = consumer.routes.iter().filter(is_dropped).collect();
@@ -89,19 +90,23 @@ fn check_dropped(consumer: &Consumer, backlog: Backlog, routes: &RouteTable) -> 
 
     let remove = removal(consumer, &dropped);
     let owed = owed(backlog);
-    let broker = dropped.iter().flat_map(|route| destinations(routes, route)).find(|to| !Kind::Inbox.matches(to));
+    let in_use = dropped.iter().filter(|route| route.is_routed);
+    let broker = in_use.flat_map(|route| destinations(routes, route)).find(|to| !Kind::Inbox.matches(to));
 
-    let finding = match broker {
-        Some(broker) if backlog.messages > 0 => format!(
-            "{inbox} is owed {owed}, and these routes send {names} to {broker}. If that leads to the same inbox, new \
-             messages overtake the owed ones: keep the direct route until it has caught up, and then run {remove}"
-        ),
-        _ => format!(
-            "these routes do not send {names} to {inbox}, which is a recorded consumer. It is owed {owed} and all \
-             that it misses, and none of that is purged: add it to the route. If it has a new name, run \
-             `outbox consumer rename`. If it is retired, deploy and run {remove}"
-        ),
-    };
+    if let Some(broker) = broker.filter(|_| backlog.messages > 0) {
+        let finding = format!(
+            "{inbox} is owed {owed}, and these routes send {names} to {broker}, where new messages could overtake the \
+             owed ones: keep the direct route until it has caught up. If it is retired, stop the dispatchers that send \
+             to it, and run {remove}"
+        );
+        return Some(Check::problem(NAME, &finding));
+    }
+
+    let finding = format!(
+        "these routes do not send {names} to {inbox}, which is a recorded consumer. It is owed {owed} and all that it \
+         misses, and none of that is purged: add it to the route. If it has a new name, run `outbox consumer rename`. \
+         If it is retired, deploy and run {remove}"
+    );
     Some(Check::new(NAME, State::Warning, finding))
 }
 

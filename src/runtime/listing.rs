@@ -54,8 +54,16 @@ impl Listing {
     }
 
     async fn replaces(&self, other: &Store, names: &[String]) -> Result<bool, StoreError> {
-        let is_same_kind = inbox::is_inbox(other).await? == self.is_inbox;
-        Ok(is_same_kind && services::owners(other).await?.iter().any(|owner| names.contains(owner)))
+        if inbox::is_inbox(other).await? != self.is_inbox {
+            return Ok(false);
+        }
+
+        // An outbox that 0.9.0 has left names no service, so it may be this one's.
+        let owners = services::owners(other).await?;
+        if owners.is_empty() && !self.is_inbox {
+            return services::has_backlog(other).await;
+        }
+        Ok(owners.iter().any(|owner| names.contains(owner)))
     }
 
     fn refusal(&self, former_schema: &str) -> Check {

@@ -1,5 +1,7 @@
 //! One outbox or inbox at work: its clients, its dispatcher and its receivers.
 
+use std::time::Duration;
+
 use futures::FutureExt as _;
 use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
@@ -10,16 +12,20 @@ use super::receivers::{self, Receiver};
 use super::setup::{DeliveryTarget, Setup};
 use super::start::{Opened, PAUSE, StartupFailed, Waiting};
 use crate::dispatcher::application::Application;
-use crate::dispatcher::tasks::route_lease::Sender;
 use crate::dispatcher::{Dispatcher, DispatcherError, Summary, maintain};
 use crate::inbox::receiving::ReceiverError;
 use crate::inbox::{Received, discards};
+use crate::model::check::State;
 use crate::model::config::{DispatcherConfig, DispatcherSettings};
 use crate::registry::services;
+use crate::schema::pause::Sender;
 use crate::store::Store;
 use crate::telemetry::health::Health;
 use crate::transport::client::{AnyClient, Clients};
 use crate::transport::lines::LinePublisher;
+
+/// An inbox of a direct route that starts together with its outbox has a dispatcher after this long.
+const NEIGHBOURS_START: Duration = Duration::from_secs(3);
 
 /// An outbox or inbox that is ready to run.
 pub(crate) struct Part {
@@ -213,7 +219,13 @@ async fn reach(setup: &Setup, connections: &Connections, source: &str, mut waiti
     }
 
     waiting.on(None);
-    setup.host.warn_of(&Box::pin(setup.check_destinations(Some((&connections.store, source)))).await);
+    let check = || Box::pin(setup.check_destinations(Some((&connections.store, source))));
+    let mut checks = check().await;
+    if checks.iter().any(|check| check.name == "inbox" && check.state == State::Warning) {
+        tokio::time::sleep(NEIGHBOURS_START).await;
+        checks = check().await;
+    }
+    setup.host.warn_of(&checks);
 }
 
 /// Cancels `stop` when `task` ends, in whatever way.

@@ -6,7 +6,6 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::checks::{Cause, problems};
-use super::consumers::consumer_checks;
 use super::protection::protection_checks;
 use super::setup::{DeliveryTarget, Setup};
 use crate::display::sentence::safe;
@@ -51,11 +50,12 @@ impl Opened {
     async fn after_checks(setup: &Setup, store: Store, checks: &[Check]) -> Result<Self, StartupFailed> {
         let source = match &setup.source {
             Some(source) => source.clone(),
-            None => schema::own_source(&store).await.map_err(|error| StartupFailed::because(Cause::Database, &error))?,
+            None => {
+                schema::own_source(&store).await.map_err(|error| StartupFailed::because(Cause::Database, &error))?
+            }
         };
 
         setup.host.warn_of(checks);
-        setup.host.warn_of(&Box::pin(consumer_checks(setup, &store)).await);
         setup.host.warn_of(&Box::pin(protection_checks(setup, &store)).await);
         store.spare_connections();
         Ok(Self { store, source })

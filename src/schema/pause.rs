@@ -10,6 +10,14 @@
 use crate::model::check::{Check, PAUSE, State};
 use crate::store::{Store, StoreError, failed};
 
+/// What decides whether a copy of the database lets a dispatcher send.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sender {
+    pub(crate) source: Option<String>,
+    /// Those of its destinations.
+    pub(crate) addresses: Vec<String>,
+}
+
 /// Call it before sending to these queues or reading them, and again from time to time: a connection
 /// string can come to lead to another database. `source` is the one that the caller sends under.
 ///

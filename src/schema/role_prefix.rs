@@ -70,14 +70,30 @@ pub(crate) async fn check(store: &Store) -> Vec<Check> {
         );
         Check::new(SHARED_ROLES, State::Warning, finding)
     };
-    shared(store).await.unwrap_or_default().into_iter().map(finding).collect()
+    let shared = shared(store).await.unwrap_or_default().into_iter().map(finding);
+    shared.chain(check_separation(store).await).collect()
+}
+
+/// Finds a service's login that has kept the shared roles after `migrate --separate-roles`.
+async fn check_separation(store: &Store) -> Option<Check> {
+    let statement =
+        sqlx::query_file_scalar!("src/schema/sql/roles_kept.sql").fetch_one(store.executor()).await.ok()??;
+    let finding = format!(
+        "the service's login can still read and delete the messages of another database. If it serves that one too, \
+         give each database a login of its own. Then run: {statement}"
+    );
+    Some(Check::new(SHARED_ROLES, State::Warning, finding))
 }
 
 /// Revokes all privileges of shared roles on this installation. Returns the statement that takes those roles from
 /// these logins. It is left to an administrator, because a login may serve the other database too.
 pub(crate) async fn separate(store: &Store, logins: &[String]) -> Result<Option<String>, StoreError> {
     let failed = failed("separate the roles");
-    let prefixes = shared(store).await?.into_iter().filter_map(|shared| shared.prefix.parse().ok());
+    let shared: Vec<_> = shared(store).await?.into_iter().map(|shared| shared.prefix).collect();
+    let query = sqlx::query_file_scalar!("src/schema/sql/roles_give_up.sql", &shared);
+    let given_up = query.fetch_one(store.executor()).await.map_err(&failed)?;
+
+    let prefixes = given_up.into_iter().filter_map(|prefix| prefix.parse().ok());
     let roles: Vec<_> = prefixes.flat_map(|prefix: RolePrefix| every_role().map(move |role| prefix.of(role))).collect();
 
     let query = sqlx::query_file!("src/schema/sql/roles_separate.sql", &roles, logins);

@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 62 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 63 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -180,7 +180,7 @@ BEGIN
                 'to create it as a member of outbox_reader, and run this again';
             RETURN;
     END;
-    IF (SELECT max(version) FROM outbox_migrations) <= 62 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 63 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_hold, outbox_replaced FROM outbox_responder;
     END IF;
     GRANT UPDATE (status, available_at, attempts, parked, died_at) ON outbox TO outbox_responder;
@@ -240,10 +240,10 @@ REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_deb
     outbox_reorder, outbox_reorder_move, outbox_reorder_obstacle, outbox_reorder_plan,
     outbox_repair, outbox_repaired, outbox_replay_digest, outbox_require_apply,
     outbox_require_apply_for, outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle,
-    outbox_role_prefix, outbox_route_reaches, outbox_save_schedule, outbox_schedule_key,
-    outbox_server_key, outbox_set_waiting, outbox_settle_move, outbox_split_error,
-    outbox_start_reading, outbox_statement_sees_record, outbox_stop_waiting, outbox_store,
-    outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_event,
+    outbox_role_prefix, outbox_route_owes, outbox_route_reaches, outbox_save_schedule,
+    outbox_schedule_key, outbox_server_key, outbox_set_waiting, outbox_settle_move,
+    outbox_split_error, outbox_start_reading, outbox_statement_sees_record, outbox_stop_waiting,
+    outbox_store, outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_event,
     outbox_store_gate, outbox_store_insert, outbox_store_lock, outbox_store_lock_ids,
     outbox_store_records, outbox_store_repeat, outbox_store_waits, outbox_stream,
     outbox_suspend_consumer, outbox_test_request, outbox_truncate, outbox_unapplied,

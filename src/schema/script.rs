@@ -165,8 +165,8 @@ impl<'a> Script<'a> {
         let named = |role: &str| format!("role_prefix || '_{role}'");
         let of_membership = |role: &str| named(role.rsplit('_').next().unwrap_or(role));
 
-        let names: Vec<_> = set.required_roles().map(named).collect();
-        let create = format!(include_str!("script/create_roles.sql"), roles = names.join(", "));
+        let required: Vec<_> = set.required_roles().map(named).collect();
+        let create = format!(include_str!("script/create_roles.sql"), roles = required.join(", "));
         let privileges = format!(
             "EXECUTE regexp_replace(replace({}, carriage_return, ''), 'outbox_(?=(?:{})[^_a-z])', role_prefix || '_', 'g');\n",
             verbatim(&set.grants()),

@@ -44,6 +44,12 @@ pub enum SourceError {
          their leases have expired"
     )]
     InUse,
+    /// This message would be sent again under another deduplication id (P9).
+    #[error(
+        "message {0} may have arrived under the present source, and would be applied again: resolve any gates, and run \
+         `outbox run --drain --fail-if-left` first"
+    )]
+    Unconfirmed(i64),
     /// A statement failed.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -103,6 +109,14 @@ pub(crate) async fn set_source(
         NewSource::Random => (format!("{:012x}", rand::random::<u64>() >> 16), true),
         NewSource::Named(name) => (name.to_owned(), has_moved && name != previous),
     };
+
+    // A copy's messages are its original's to send.
+    if is_upgraded && !is_copy {
+        let unconfirmed = sqlx::query_file_scalar!("src/schema/sql/source_unconfirmed.sql", source);
+        if let Some(id) = unconfirmed.fetch_optional(store.executor()).await.map_err(&failed)? {
+            return Err(SourceError::Unconfirmed(id));
+        }
+    }
 
     let mut tx = store.begin().await.map_err(&failed)?;
     let set = sqlx::query_file!("src/schema/sql/source_set.sql", source, by, reason, previous, is_copy);

@@ -253,7 +253,7 @@ where
 
 /// A call's result as it is stored.
 fn encode_result<R: Serialize + DeserializeOwned>(result: &R) -> Result<String, HandlerError> {
-    let json = payload::encode(result).map_err(HandlerError::unstorable_result)?;
+    let json = payload::encode_readable(result).map_err(HandlerError::unstorable_result)?;
     if json.len() > MAX_BYTES {
         return Err(HandlerError::unstorable_result(
             "it exceeds 1 MiB as JSON: return only what the second step needs",

@@ -8,6 +8,14 @@ use self::outline::Outline;
 
 mod outline;
 
+/// Fails only if its own type cannot read it at all. That is for a call's result, which must not be lost.
+#[cfg(feature = "dispatcher")]
+pub(super) fn encode_readable<T: Serialize + DeserializeOwned>(value: &T) -> Result<String, String> {
+    let json = write(value)?;
+    decode::<T>(&json).map_err(|problem| format!("its own type cannot read it back: {problem}"))?;
+    Ok(json)
+}
+
 /// Fails unless the payload's own type reads back what it writes.
 pub(super) fn encode<T: Serialize + DeserializeOwned>(payload: &T) -> Result<String, String> {
     let json = write(payload)?;
@@ -30,7 +38,12 @@ pub(super) fn encode<T: Serialize + DeserializeOwned>(payload: &T) -> Result<Str
     // A serializer that hashes or encrypts a field changes it on every trip, on purpose. A loss happens only once.
     let Ok(read_twice) = decode::<T>(&write(&read_back)?) else { return Ok(json) };
     let arrived_twice = outline(&read_twice)?;
-    let lost = sent.differences(&arrived).find(|path| arrived.agrees_at(path, &arrived_twice));
+
+    // So does a field that is lost, and gets a random default. But that differs between two readings of one JSON.
+    let (same_reading, other_reading) = (outline(&read_back)?, outline(&decode::<T>(&json)?)?);
+    let is_random = |path| arrived.agrees_at(path, &same_reading) && !arrived.agrees_at(path, &other_reading);
+
+    let lost = sent.differences(&arrived).find(|path| arrived.agrees_at(path, &arrived_twice) || is_random(path));
     lost.map_or(Ok(json), |path| Err(would_change(path)))
 }
 
@@ -204,6 +217,24 @@ mod tests {
             metadata: Some(Value::Null),
         };
         assert_eq!(encode(&harmless).err(), None);
+    }
+
+    #[test]
+    fn a_random_default_hides_no_lost_field() {
+        #[derive(Serialize, Deserialize)]
+        #[serde(tag = "kind")]
+        enum Payment {
+            Charge {
+                #[serde(rename(serialize = "chargeId"), default = "random_id")]
+                id: u64,
+            },
+        }
+
+        fn random_id() -> u64 {
+            std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0)
+        }
+
+        assert_changes(Payment::Charge { id: 7 }, "value.chargeId");
     }
 
     #[test]

@@ -185,7 +185,10 @@ fn connect_remedy(error: &sqlx::Error, setting: &str) -> String {
     match error {
         // The source of the URL or password names its own remedy.
         sqlx::Error::Configuration(_) => String::new(),
-        sqlx::Error::Tls(_) => format!("; check that the server has ssl = on, and any certificate files in {setting}"),
+        sqlx::Error::Tls(_) => format!(
+            "; check that the server has ssl = on, and any certificate files in {setting}. A root certificate, \
+             channel_binding, gssencmode and require_auth each need TLS here, also in a PG* variable"
+        ),
         // How rustls reports a failed handshake.
         sqlx::Error::Io(io) if io.kind() == ErrorKind::InvalidData => certificate_remedy(&io.to_string()).to_owned(),
         sqlx::Error::Io(io) if io.kind() == ErrorKind::NotFound => {

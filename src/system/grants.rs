@@ -89,7 +89,9 @@ impl RoleArgs {
 
         let prefix_origin = match (&self.roles, self.separate_roles) {
             (Some(Some(_)), true) => {
-                return Err(BadUsage::new("--separate-roles chooses a prefix itself: remove the key or option `roles`"));
+                return Err(BadUsage::new(
+                    "--separate-roles chooses a prefix itself: remove the key or option `roles`",
+                ));
             }
             (Some(Some(_)), false) => PrefixOrigin::Given,
             (_, true) => PrefixOrigin::Separated,
@@ -102,7 +104,9 @@ impl RoleArgs {
                 Ok(prefix) if !optional.is_empty() => prefix,
                 _ => return Ok(None),
             },
-            None if system.has_file && (!wanted.is_empty() || self.separate_roles && !optional.is_empty()) => derived_prefix(system, part)?,
+            None if system.has_file && (!wanted.is_empty() || self.separate_roles && !optional.is_empty()) => {
+                derived_prefix(system, part)?
+            }
             None if !wants_roles && wanted.is_empty() => return Ok(None),
             None if system.selected().len() == 1 => RolePrefix::default(),
             None => {

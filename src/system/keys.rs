@@ -64,7 +64,6 @@ pub(super) fn levels(key: &str) -> &'static [Level] {
         "schema"
         | "source"
         | "kafka-debezium"
-        | "order-guard"
         | "require-apply-for"
         | "waive-apply-for"
         | "destination"

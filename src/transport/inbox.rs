@@ -23,6 +23,7 @@ use crate::model::shell::shell_word;
 use crate::publisher::entry::{Entry, entry};
 use crate::publisher::routes::{Routes, Targets};
 use crate::publisher::{Destination, Limits, Publisher};
+use crate::schema::{self, pause};
 use crate::store::{Login, Store, StoreError, is_refused};
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::telemetry::scope;
@@ -108,6 +109,8 @@ struct Shared {
     inboxes: BTreeMap<Destination, Inbox>,
     /// The inboxes of each destination, by database.
     routes: BTreeMap<Destination, Vec<Vec<Destination>>>,
+    /// The outbox that sends, which may be a copy.
+    outbox: Option<Store>,
 }
 
 /// How an inbox has responded to a request.
@@ -185,6 +188,8 @@ struct Inbox {
     login: Login,
     connections: u32,
     store: OnceCell<Store>,
+    /// Set once the outbox has allowed itself to send there.
+    admitted: OnceCell<()>,
     storing: Storing,
     /// How many messages it was sent.
     offered: AtomicU64,
@@ -240,11 +245,18 @@ impl Inbox {
 }
 
 impl InboxPublisher {
-    pub(crate) fn new(routes: &Routes, Logins { by_name, connections }: Logins, source: &str) -> Self {
+    pub(crate) fn new(routes: &Routes, logins: Logins, source: &str) -> Self {
+        Self::of_outbox(routes, logins, source, None)
+    }
+
+    /// With `outbox`, a copy of a database stores nothing in the inboxes of its original.
+    pub(super) fn of_outbox(routes: &Routes, logins: Logins, source: &str, outbox: Option<Store>) -> Self {
+        let Logins { by_name, connections } = logins;
         let inbox = |login| Inbox {
             login,
             connections,
             store: OnceCell::new(),
+            admitted: OnceCell::new(),
             storing: Storing::default(),
             offered: AtomicU64::new(0),
             refusal: Notify::new(),
@@ -252,7 +264,7 @@ impl InboxPublisher {
         let inboxes = by_name.into_iter().map(|(name, login)| (name, inbox(login))).collect();
         let targets = Targets::of(routes);
         let routes = routes.places().into_iter().map(|name| (Destination::new(name), by_database(name))).collect();
-        Self(Arc::new(Shared { source: source.to_owned(), targets, inboxes, routes }))
+        Self(Arc::new(Shared { source: source.to_owned(), targets, inboxes, routes, outbox }))
     }
 
     /// The source of the outbox.
@@ -304,6 +316,8 @@ impl InboxPublisher {
         messages: &[(&Message, Entry)],
         fence: ServerFence<'_>,
     ) -> Result<Receipt, Failure> {
+        self.admit(name).await?;
+
         let inbox = self.inbox(name)?;
         let stored = inbox.store(source, messages, binding(name, fence)).await;
         let Some(gated) = stored.map_err(|error| classify(name, &error))? else {
@@ -324,6 +338,7 @@ impl InboxPublisher {
     ) -> Result<Receipt, Failure> {
         let [first, _, ..] = names else { return Ok(Receipt::Refused) };
         for name in names {
+            self.admit(name).await?;
             self.inbox(name)?.count(messages.len());
         }
 
@@ -344,6 +359,18 @@ impl InboxPublisher {
         Ok(if gated.is_some() { Receipt::Stored } else { Receipt::Refused })
     }
 
+    /// Fails if the outbox is a copy, and its original has sent to this inbox.
+    async fn admit(&self, name: &Destination) -> Result<(), Failure> {
+        let Some(outbox) = self.0.outbox.as_ref().filter(|_| !is_in_own_database(name)) else { return Ok(()) };
+
+        let refused = |error: StoreError| {
+            let trouble = if error.is_pause() { Trouble::Route } else { Trouble::Internal };
+            Failure { trouble, error: format!("{name}: {error}") }
+        };
+        let ask = || async { pause::admit(outbox, None, &[self.query(name, address).await?]).await.map_err(refused) };
+        self.inbox(name)?.admitted.get_or_try_init(ask).await.copied()
+    }
+
     fn inbox(&self, name: &Destination) -> Result<&Inbox, Failure> {
         let missing = || Failure { trouble: Trouble::Route, error: format!("{name} has no database: name it alone") };
         self.0.inboxes.get(name).ok_or_else(missing)
@@ -351,12 +378,13 @@ impl InboxPublisher {
 }
 
 /// Checks that each inbox accepts messages, and that something dispatches it.
-pub(super) async fn checks(routes: &Routes, logins: Logins) -> Vec<Check> {
+pub(super) async fn checks(routes: &Routes, logins: Logins, outbox: Option<&Store>) -> Vec<Check> {
     // It sends nothing, so the source does not matter.
     let (publisher, mut checks) = (InboxPublisher::new(routes, logins, ""), Vec::new());
     for (name, inbox) in &publisher.0.inboxes {
         checks.push(inbox.check(name).await.of(name.as_str()));
         if let Some(store) = inbox.store.get() {
+            checks.extend(check_inheritance(name, store, outbox).await);
             checks.extend(check_healing(name, store).await);
             let weaknesses = store.tls_weaknesses().await.into_iter();
             checks.extend(weaknesses.map(|finding| Check::new("TLS", State::Warning, finding).of(name.as_str())));
@@ -364,6 +392,19 @@ pub(super) async fn checks(routes: &Routes, logins: Logins) -> Vec<Check> {
     }
     publisher.disconnect().await;
     checks
+}
+
+/// How an outbox records an inbox of another database. Unlike a URL, it is the same under every host name.
+async fn address(inbox: &Store) -> Result<String, StoreError> {
+    Ok(format!("the inbox with source {}", schema::source(inbox).await?))
+}
+
+/// Finds an inbox that belongs to the outbox's original. A pause for any other reason has its own check.
+async fn check_inheritance(name: &Destination, inbox: &Store, outbox: Option<&Store>) -> Option<Check> {
+    let outbox = outbox.filter(|_| !is_in_own_database(name))?;
+    let address = address(inbox).await.ok()?;
+    let reason = pause::reason(outbox, None, std::slice::from_ref(&address)).await.ok()??;
+    reason.contains(&address).then(|| Check::problem("inbox", &format!("{name}: {reason}")).of(name.as_str()))
 }
 
 async fn check_healing(name: &Destination, inbox: &Store) -> Option<Check> {
@@ -455,8 +496,11 @@ impl Publisher for InboxPublisher {
 
 /// The part of a fence that applies to this inbox.
 fn binding<'k>(inbox: &Destination, fence: ServerFence<'k>) -> ServerFence<'k> {
-    let is_in_own_database = InboxName::parse(inbox.as_str()).is_ok_and(|name| name.database.is_none());
-    ServerFence { outbox: fence.outbox.filter(|_| is_in_own_database), ..fence }
+    ServerFence { outbox: fence.outbox.filter(|_| is_in_own_database(inbox)), ..fence }
+}
+
+fn is_in_own_database(inbox: &Destination) -> bool {
+    InboxName::parse(inbox.as_str()).is_ok_and(|name| name.database.is_none())
 }
 
 fn schema_of(inbox: &Destination) -> &str {
@@ -466,7 +510,8 @@ fn schema_of(inbox: &Destination) -> &str {
 /// A command to suggest for this inbox. With `outbox.toml`, the name of its service replaces `options`.
 pub(crate) fn command(inbox: &Destination, subcommand: &str, options: &str) -> String {
     let Some(outbox) = scope::current() else {
-        return format!("`outbox {subcommand} --schema {} {options}` on its database", shell_word(schema_of(inbox)));
+        let command = format!("outbox {subcommand} --schema {} {options}", shell_word(schema_of(inbox)));
+        return format!("`{}` on its database", command.trim_end());
     };
     let own_service = outbox.split('.').next();
     let service = InboxName::parse(inbox.as_str()).ok().and_then(|name| name.database).or(own_service);
@@ -480,6 +525,14 @@ fn classify(inbox: &Destination, error: &StoreError) -> Failure {
     };
     let (trouble, error) = match source.as_database_error().and_then(DatabaseError::code).as_deref() {
         _ if is_refused(source) => (Trouble::Credentials, text),
+        // The inbox's own text has commands, which would be taken for those of the outbox.
+        _ if error.is_pause() => (
+            Trouble::Queue,
+            format!(
+                "{inbox} was restored, upgraded or copied, so it neither sends nor receives: {} says what to do",
+                command(inbox, "status", "")
+            ),
+        ),
         // PostgreSQL also hides a schema that the role may not use.
         Some(UNDEFINED_FUNCTION) => (
             Trouble::Queue,

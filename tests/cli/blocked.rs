@@ -193,8 +193,8 @@ async fn a_new_type_without_a_route_gets_a_warning() {
     let shop = Shop::failing().await;
     shop.run_dispatcher().await;
     for (name, warns) in [("order", false), ("oder", true)] {
-        let ran = shop
-            .run(&format!("replace --cause {} --set-aggregate-type {name} --reason=x --yes", shop.largest_cause()), "");
+        let options = format!("--cause {} --set-aggregate-type {name} --not-delivered", shop.largest_cause());
+        let ran = shop.run(&format!("replace {options} --reason=x --yes"), "");
         assert_eq!((ran.code, ran.stderr.contains("has a route")), (0, warns), "{ran}");
     }
 }

@@ -45,7 +45,7 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
         ok     indexes              8 present and valid
         ok     schema drift         none
         ok     statements           these writes succeed in a dry run: dispatch, delivery to handlers, catch-up, gates and holds, erase, move, resend, consumers, purge, enqueue
-        ok     identity             the source was set in this database
+        ok     identity             dispatchers use the stored source
         ok     route conflicts      no running dispatcher uses another destination
         ok     source name          SOURCE
         ok     SDK retries          2 attempts of 4s 450ms within 9s, publish timeout 10s

@@ -161,12 +161,17 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     outbox_call.noted_tries
     outbox_call.lease_version
     outbox_call.result
+    outbox_failure_text.message_id
+    outbox_failure_text.number
+    outbox_failure_text.text
     outbox_migrations.description
     outbox_migrations.installed_on
     outbox_migrations.checksum
     outbox_migrations.execution_time
     outbox_position.last_checksum
     outbox_position.is_committed
+    outbox_queue.address
+    outbox_queue.is_inherited
     outbox_received.digest
     outbox_received_alias.message_id
     outbox_received_alias.source

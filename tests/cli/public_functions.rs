@@ -25,19 +25,23 @@ const REFUSING: [(&str, &str); 12] = [
     ("outbox_unpurgeable", "'{1}'"),
 ];
 
-/// These change nothing. They calculate with their arguments and the catalog, or return the source's name.
-const HARMLESS: [&str; 11] = [
+/// These change nothing. They calculate with their arguments and the catalog, or return the source's name,
+/// whether the database is paused, or whether the inbox takes an event type.
+const HARMLESS: [&str; 14] = [
     "outbox_audited_source",
     "outbox_check_row",
     "outbox_check_transaction",
+    "outbox_discarded_among",
     "outbox_due_at",
     "outbox_excess",
     "outbox_invalid_part",
     "outbox_is_other_server",
     "outbox_location",
     "outbox_oldest_program",
+    "outbox_pause",
     "outbox_required_types",
     "outbox_route_inboxes",
+    "outbox_shared_roles",
 ];
 
 /// Without `--roles`, these are open too. They read no table, and have only their caller's privileges.

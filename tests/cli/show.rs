@@ -39,7 +39,7 @@ async fn a_waiting_message_is_shown_with_the_head_it_waits_behind() {
         meaning      The message was rejected, or has run out of attempts.
         check first  Read its error, and fix the cause. After a timeout or an expired lease, it may have arrived.
         retry        A retry sends the message again, with its attempts reset.
-        replace      A replacement is sent under the same id, so it has no effect where the original was applied.
+        replace      A replacement is sent under the same id, so it needs `--not-delivered` if the original may have arrived.
         skip         A skip never delivers the message, and lets its aggregate continue.
 
         once the cause is fixed, run `outbox retry row:1`

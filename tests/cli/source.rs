@@ -4,16 +4,18 @@ use test_support::Database;
 use test_support::program::Outbox;
 
 #[tokio::test]
-async fn check_warns_of_a_copy_until_it_has_its_own_source() {
-    let original = Database::new().await;
-    let copy = original.copy().await;
-    let run = |args: &[&str]| Outbox::on(&copy).run(args).stdout;
-    let source = Outbox::on(&original).run(&["source"]).stdout;
-    assert_eq!(run(&["source"]), source);
-    assert!(run(&["check", "--to=stdout"]).contains("outbox source --renew"));
-    let renewed = run(&["source", "--renew", "--reason=staging"]);
-    assert!(renewed != source && renewed == run(&["source"]), "{renewed}");
-    assert!(!run(&["check", "--to=stdout"]).contains("outbox source --renew"));
+async fn a_source_cannot_change_while_a_message_may_have_arrived() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    test_support::seed(&store, &[("a", "Paid")]).await;
+    test_support::fail(&store, 1, |_| "timed out".to_owned()).await;
+    test_support::execute(&store, "INSERT INTO outbox_source_period (source, ends_at) VALUES ('shop', now())").await;
+
+    let renamed = Outbox::on(&database).run(&["source", "--set=store", "--reason=x"]);
+    assert!(renamed.code == 1 && renamed.stderr.contains("message 1 may have arrived"), "{renamed}");
+
+    let as_in_use = Outbox::on(&database).run(&["source", "--set=shop", "--reason=x"]);
+    assert_eq!(as_in_use.stdout, "shop\n");
 }
 
 #[test]

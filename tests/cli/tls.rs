@@ -83,7 +83,7 @@ async fn a_server_without_tls_gets_nothing_from_who_wants_it_and_a_misspelled_wi
         insta::assert_snapshot!(
             [status("sslmode=verify-full"), status("ssl_mode=verify-full"), status("sslmode=verify")].join("\n"),
             @"
-        stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/DATABASE: error occurred while attempting to establish a TLS connection: server does not support TLS; check that the server has ssl = on, and any certificate files in DATABASE_URL
+        stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/DATABASE: error occurred while attempting to establish a TLS connection: server does not support TLS; check that the server has ssl = on, and any certificate files in DATABASE_URL. A root certificate, channel_binding, gssencmode and require_auth each need TLS here, also in a PG* variable
         exit 1
         stderr: outbox: DATABASE_URL has the parameter `ssl_mode`, which is not supported: use sslmode, sslrootcert, sslcert and sslkey
         exit 2
@@ -123,7 +123,7 @@ async fn a_token_of_rds_is_sent_through_tls_or_not_at_all() {
             @r#"
         stderr: outbox: cannot connect to PostgreSQL at bob@localhost:PORT/postgres: password authentication failed for user "bob"; check user and password in DATABASE_URL; with RDS IAM authentication, check that the role is a member of rds_iam and that the AWS identity has rds-db:connect for it
         exit 1
-        stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/DATABASE: error occurred while attempting to establish a TLS connection: server does not support TLS; check that the server has ssl = on, and any certificate files in DATABASE_URL
+        stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/DATABASE: error occurred while attempting to establish a TLS connection: server does not support TLS; check that the server has ssl = on, and any certificate files in DATABASE_URL. A root certificate, channel_binding, gssencmode and require_auth each need TLS here, also in a PG* variable
         exit 1
         stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: no AWS credentials could be loaded: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or attach a role; `aws sts get-caller-identity` shows what is found
         exit 1

@@ -28,8 +28,8 @@ async fn its_statements_leave_exactly_the_applications_objects() {
     let mut connection = PgConnection::connect(database.url()).await.unwrap();
     sqlx::raw_sql(OWN_TABLE).execute(&mut connection).await.unwrap();
     let before = lines(&mut connection, OBJECTS).await;
-    for options in [["migrate", "--order-guard"], ["migrate", "--consumer"]] {
-        assert_eq!(Outbox::on(&database).run(&options).code, 0);
+    for options in [&["migrate"][..], &["migrate", "--consumer"]] {
+        assert_eq!(Outbox::on(&database).run(options).code, 0);
     }
 
     let mut statements = lines(&mut connection, &documented_query()).await;

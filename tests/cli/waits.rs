@@ -31,6 +31,7 @@ impl Shop {
         let url = database.url().to_owned();
         let inbox = Store::log_in_by(Login::new(move || Ok(url.clone())).in_schema("billing"), 2).await.unwrap();
         inbox.migrate_inbox().await.unwrap();
+        inbox.require_apply(false).await.unwrap();
         execute(&inbox, "SELECT setval('outbox_server', outbox_server_key()), setval('outbox_id_seq', 100)").await;
         execute(&inbox, "SELECT outbox_start_reading('orders.fifo')").await;
 

@@ -110,9 +110,10 @@ async fn tokens_reach_neither_logs_nor_tables() {
     let (url, headers) = (format!("{}/s3cret?t=s3cret", handler.url()), TempFile::new("Authorization: Bearer s3cret"));
     let ran =
         drain(Outbox::on(&database), &["--log=trace", "--webhook", &url, "--webhook-headers-file", headers.path()]);
-    let dump = "SELECT o::text FROM outbox o UNION ALL SELECT d::text FROM outbox_destination d";
+    let dump = "SELECT t::text FROM outbox_failure_text t UNION ALL SELECT o::text FROM outbox o \
+                UNION ALL SELECT d::text FROM outbox_destination d";
     let rows: Vec<String> = sqlx::query_scalar(dump).fetch_all(database.store().await.pool()).await.unwrap();
-    assert!(rows[0].contains("HTTP 422 Unprocessable Entity; response: closed"), "{rows:?}");
+    assert!(rows[0].contains("closed"), "{rows:?}");
     assert!(!format!("{ran} {rows:?}").contains("s3cret"), "{ran} {rows:?}");
 }
 

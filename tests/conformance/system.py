@@ -213,8 +213,10 @@ class Aggregate:
         return self.system.rows(query, *self.arguments(event_type, payload, headers), secret, body_format)[0]
 
     def messages(self, condition="true"):
-        """Its rows in the handler's schema."""
-        query = f"""SELECT id, status, attempts, last_error, error_code, available_at - now() AS wait
+        """Its rows in the handler's schema. `last_error` has the handler's text, as an operator sees it."""
+        text = f"SELECT text FROM {self.table}_failure_text WHERE message_id = id ORDER BY number DESC LIMIT 1"
+        query = f"""SELECT id, status, attempts, error_code, available_at - now() AS wait,
+                           replace(last_error, '(withheld)', coalesce(({text}), '')) AS last_error
                     FROM {self.table} WHERE aggregate_id = %s AND {condition} ORDER BY id"""
         return self.system.rows(query, self.id)
 

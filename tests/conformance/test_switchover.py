@@ -35,8 +35,12 @@ def test_a_read_only_connection_is_an_outage_and_leaves_the_pool(standby, accoun
     with standby():
         account.send("Booked", {"cents": 1})
         # By then, the pool has replaced the connections that it has lost.
-        refused = f"lease_version > {2 * POOL_SIZE} AND last_error LIKE '%%read-only%%'"
-        error = eventually("it is refused", lambda: account.messages(refused), seconds=90)[0].last_error
+        retried = f"lease_version > {2 * POOL_SIZE} AND last_error IS NOT NULL"
+
+        def refusals():
+            return [message.last_error for message in account.messages(retried) if "read-only" in message.last_error]
+
+        [error] = eventually("it is refused", refusals, seconds=90)
     account.finishes()
     assert account.ledger() == ["1"]
     assert "HTTP 503" in error or "the database is unavailable" in error

@@ -52,7 +52,7 @@ outboxes:
       breakerCap: 20s
       sampleInterval: 30s
       shutdownGrace: 2m
-    migration: { orderGuard: true, another: true, rolePrefix: first }
+    migration: { another: true, rolePrefix: first }
     database:
       schema: tenant
       owner: { secret: shard-1-owner, key: url, auth: rds-iam }

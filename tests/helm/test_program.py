@@ -100,7 +100,7 @@ class Program(unittest.TestCase):
                     "--wait-for-predecessors=true",
                     "--roles=billing",
                 ],
-                "Job/outbox-migration-shard-1": ["migrate", "--order-guard", "--another", "--roles=first"],
+                "Job/outbox-migration-shard-1": ["migrate", "--another", "--roles=first"],
                 "Job/outbox-migration-shard-3": ["migrate", "--roles=outbox"],
                 "Job/outbox-migration-shard-4": ["migrate", "--require-apply-for=receipt", "--roles=outbox"],
             },

@@ -163,11 +163,6 @@ class Mistakes(unittest.TestCase):
             self.rejects(values, f"inboxes.billing.webhook.{file}.secret is missing", SHARDS)
             render(SHARDS, {**values, "defaults": {"webhook": {file: {"secret": "shared"}}}})
 
-    def test_an_order_guard_for_an_inbox(self) -> None:
-        guard = {"migration": {"orderGuard": True}}
-        self.rejects({"inboxes": {"billing": guard}}, "inboxes.billing.migration.orderGuard has no effect")
-        render(SHARDS, {"defaults": guard})
-
     def test_require_apply_for_an_outbox(self) -> None:
         for value in (True, False):
             shard = {"migration": {"requireApply": value}}

@@ -129,7 +129,6 @@ async fn a_later_statement_of_the_transaction_gets_false() {
             applied(&inbox, "SELECT outbox_apply('in-101'); SELECT outbox_apply('in-101')").await,
             [true, false]
         );
-        inbox.sql("DO $$ BEGIN FOR i IN 1 .. 2 LOOP ASSERT outbox_apply('in-102') = (i = 1); END LOOP; END $$").await;
     }
 }
 
@@ -195,9 +194,18 @@ async fn a_wrapper_cannot_change_only_one_row() {
 }
 
 #[tokio::test]
-async fn a_function_may_get_a_message_twice() {
+async fn a_wrapper_cannot_act_for_only_one_row_of_a_query() {
     let inbox = two_messages(Postgres::Latest).await;
     inbox.sql(WRAPPERS).await;
+    let error = sqlx::raw_sql("SELECT credit('in-101') FROM account").execute(inbox.store.pool()).await.unwrap_err();
+    assert_has(&error.to_string(), "call that function once");
+}
+
+#[tokio::test]
+async fn a_function_may_get_a_tests_message_twice() {
+    let inbox = two_messages(Postgres::Latest).await;
+    inbox.sql(WRAPPERS).await;
+    inbox.sql(r#"UPDATE outbox SET headers = headers || '{"outbox:source": "test"}'"#).await;
     inbox.sql(r#"SELECT credit('in-101'), credit('in-101'), '{"action": "update"}'"#).await;
     assert_eq!(inbox.each("(SELECT sum(balance) FROM account)").await[0], "5");
     assert_eq!(applied(&inbox, "SELECT is_new('in-102'); SELECT is_new('in-102')").await, [true, false]);

@@ -138,9 +138,23 @@ async fn a_route_for_another_type_drops_no_consumer() {
 }
 
 #[tokio::test]
-async fn check_warns_that_another_destination_would_overtake_debts() {
+async fn another_destination_that_would_overtake_debts_is_refused() {
     let shop = Shop::with_debts().await;
-    assert_has(&findings(&shop, "run --webhook=http://127.0.0.1:1"), "new messages overtake the owed ones");
+    let ran = shop.run("run --drain --webhook=http://127.0.0.1:1");
+    assert_has(&ran, "new messages could overtake the owed ones");
+    assert_has(&ran, "exit 1");
+}
+
+#[tokio::test]
+async fn a_consumer_of_all_types_is_not_owed_what_it_still_gets_by_name() {
+    let shop = Shop::new().await;
+    shop.ok("run --drain --destination=inbox:ledger");
+
+    test_support::seed(&shop.outbox, &[("a", "Sent")]).await;
+    shop.ok(&format!("{NEAR} --route=card=inbox:ledger@bank"));
+
+    assert_eq!(execute(&shop.outbox, "SELECT FROM outbox_owed(ARRAY(SELECT id FROM outbox))").await, 0);
+    assert_eq!(shop.ok("status --json").json()["inboxes_behind"][0]["owed"]["messages"], 0);
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Two consumers on one inbox, each with its own queue and webhook.
 
 use test_support::handler::Handler;
+use test_support::program::{Outbox, TempFile};
 use test_support::queue::Queue;
 use test_support::{eventually, execute};
 
@@ -85,6 +86,22 @@ async fn check_warns_before_the_second_consumer_starts() {
     let _running = consumers[0].start(&inbox).await;
     assert_eq!(check_warnings(&inbox, &consumers[0].options()), [""; 0]);
     assert_names_both(&check_warnings(&inbox, &consumers[1].options())[0], &consumers);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_service_of_the_file_is_refused_the_inbox_of_a_running_one() {
+    let (inbox, consumers) = setup().await;
+    inbox.sql("INSERT INTO outbox_service (name) VALUES ('billing')").await;
+    let _billing = consumers[0].start(&inbox).await;
+
+    let (queue, webhook) = (consumers[1].queue.url(), consumers[1].handler.url());
+    let file = TempFile::new(format!("[service.mail.inbox.ledger]\nqueue-url = '{queue}'\nwebhook = '{webhook}'"));
+    let mail =
+        Outbox::new().with_aws().env("OUTBOX_CONFIG", file.path()).env("MAIL_DATABASE_URL", inbox.database.url());
+    let ran = mail.run(&["run", "--drain"]);
+
+    assert_has(&ran, "its own inbox");
+    assert_has(&ran, "exit 1");
 }
 
 #[tokio::test(flavor = "multi_thread")]

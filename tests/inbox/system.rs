@@ -343,7 +343,7 @@ async fn messages_that_are_all_in_flight_give_no_verdict() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bare_roles_option_keeps_the_prefix_of_the_file() {
     let system = System::new("roles = 'books'").await;
-    assert_has(&system.ok("migrate --service=bank.ledger --roles --print"), "books_handler");
+    assert_has(&system.ok("migrate --service=bank.ledger --roles --print"), "role_prefix text := 'books'");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -155,7 +155,7 @@ impl Chain {
     }
 
     pub(crate) fn restore_command(&self, options: &str) -> Command {
-        self.command(&self.billing, &format!("restore --json --reason incident --yes {options}"))
+        self.command(&self.billing, &format!("restore --json --reason incident --yes --original {options}"))
     }
 
     pub(crate) async fn restore(&self, options: &str) -> Restored {

@@ -62,7 +62,7 @@ with_each_handling!(
 async fn the_ledger_books_each_invoice_once(handling: Handling) {
     let Some(chain) = restored_from_a_dump(handling).await else { return };
     let plan = succeed(&mut chain.command(&chain.billing, &format!("restore {BOTH} --dry-run"))).await;
-    assert!(plan.contains("backfill 3 messages") && plan.contains("confirm source"), "{plan}");
+    assert!(plan.contains("backfill 3 messages") && plan.contains("as the original"), "{plan}");
     assert_eq!((count(&chain.billing, INBOX).await, count(&chain.billing, "outbox_audit").await), (2, 0));
 
     assert_eq!(chain.restore(BOTH).await.verdict(), (1, vec!["replaying"]));
@@ -298,6 +298,7 @@ async fn an_unconfirmed_send_is_reported() {
 #[tokio::test]
 async fn mistakes_change_nothing() {
     let chain = having_lost(3).await;
+    let audited = count(&chain.billing, "ledger.outbox_audit").await;
     let unconfirmed = run(&mut chain.command(&chain.billing, "restore --producer orders --reason incident")).await;
     assert_eq!(unconfirmed.status.code(), Some(2), "{unconfirmed:?}");
     let rejects = async |options, code, remedy| {
@@ -318,5 +319,5 @@ async fn mistakes_change_nothing() {
 
     sql(&chain.billing, "DELETE FROM outbox_migrations WHERE version > 36").await;
     rejects("--producer orders", 3, "run `outbox --schema=public migrate` before").await;
-    assert_eq!((count(&chain.billing, INBOX).await, count(&chain.billing, "ledger.outbox_audit").await), (2, 0));
+    assert_eq!((count(&chain.billing, INBOX).await, count(&chain.billing, "ledger.outbox_audit").await), (2, audited));
 }

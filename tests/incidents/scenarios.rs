@@ -199,7 +199,7 @@ async fn a_restored_consumer_catches_up_in_order() {
     let Some((mut producer, queue, inbox)) = Box::pin(restored_from_a_dump()).await else { return };
 
     // A message that is on its way while the command runs can make it ask for a repetition.
-    let mut restore = inbox.service.command("restore --producer shop --reason restored --yes");
+    let mut restore = inbox.service.command("restore --producer shop --reason restored --yes --original");
     restore.env("SHOP_DATABASE_URL", producer.service.database.url());
     wait_until("nothing is left to do", async || {
         let output = run(&mut restore).await;
@@ -216,6 +216,7 @@ async fn a_restored_consumer_catches_up_in_order() {
 async fn a_restored_consumer_that_resumed_first_needs_one_repair() {
     let _turn = TURNS.acquire().await;
     let Some((mut producer, queue, inbox)) = Box::pin(restored_from_a_dump()).await else { return };
+    inbox.service.ok("source --keep --reason restored").await;
     let _receiver = inbox.receive(&queue);
     awaited(&producer, &inbox.service).await;
 

@@ -244,7 +244,8 @@ impl Chain {
 
     fn restore(&self, options: &[&str]) -> Command {
         let producer = format!("--producer=orders,destination={TO_BILLING},since=1d");
-        let mut command = Command::from(self.billing.command(&["restore", &producer, "--reason=chaos", "--yes"]));
+        let mut command =
+            Command::from(self.billing.command(&["restore", &producer, "--reason=chaos", "--yes", "--original"]));
         command.args(options).env("ORDERS_DATABASE_URL", &self.orders.url).env("BOOKS_DATABASE_URL", &self.books.url);
         command.kill_on_drop(true);
         command

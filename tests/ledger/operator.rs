@@ -16,6 +16,9 @@ pub(crate) async fn resolve_gates(system: &System, gates: &mut Gates) -> Infalli
             // What fails during a database outage is repeated in the next round.
             for (id, entry, cause) in database.gates().await.unwrap_or_default() {
                 let command: &[&str] = match (cause.starts_with("RefusedButRecorded"), database.has(entry).await) {
+                    // The injected mistakes commit nothing.
+                    (false, _) if cause.contains("NotApplied") => &["retry", "--override=NotApplied"],
+                    (false, _) if cause.starts_with("TransactionEnded") => &["retry", "--override=TransactionEnded"],
                     (false, _) => &["retry"],
                     (true, Ok(false)) => &["retry", "--apply-again"],
                     (true, Ok(true)) => &["skip"],

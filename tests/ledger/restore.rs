@@ -179,7 +179,8 @@ impl Services {
 
     /// Runs `outbox restore`, and returns the kinds in its closing list.
     async fn restore(&self) -> Vec<String> {
-        let mut command = self.shop.command(&["restore", "--consumer=books", "--reason=test", "--yes", "--json"]);
+        let mut command =
+            self.shop.command(&["restore", "--consumer=books", "--reason=test", "--yes", "--original", "--json"]);
         command.env("BOOKS_DATABASE_URL", &self.books.url);
         let output = Command::from(command).kill_on_drop(true).output().await.unwrap();
         let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));

@@ -109,7 +109,16 @@ fn check_runs_every_statement_that_writes() {
             ["INSERT INTO outbox", "UPDATE outbox", "DELETE FROM outbox"].iter().any(|verb| sql.contains(verb));
         // No role of `migrate --roles` may run these.
         let is_for_owner = path.starts_with("src/without_inbox")
-            || ["source_set", "subscribe", "subscription_add", "service_remove"].contains(&name);
+            || [
+                "roles_give_up",
+                "source_inherit",
+                "source_set",
+                "source_share",
+                "subscribe",
+                "subscription_add",
+                "service_remove",
+            ]
+            .contains(&name);
         if writes && !is_for_owner {
             let is_probed = probes.contains(path.to_str().unwrap()) || probes.contains(&format!("statement!({name},"));
             assert!(is_probed, "{}", path.display());

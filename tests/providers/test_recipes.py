@@ -110,7 +110,7 @@ def test_a_known_payment_that_the_provider_denies_fails_visibly(service, provide
     service.query("INSERT INTO payment (id) VALUES ('tr_1') RETURNING id")
     id_only_events.receive("tr_1")
     service.outbox("run", "--drain", "--backoff-base=5m", *service.run_options)
-    [(status, error)] = service.query("SELECT status, last_error FROM inbox.outbox")
+    [(status, error)] = service.query("SELECT status, text FROM inbox.outbox, inbox.outbox_failure_text")
     assert status == "pending"
     assert "PAYMENTS_KEY" in error
 

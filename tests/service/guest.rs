@@ -84,7 +84,7 @@ async fn a_hook_that_panics_changes_nothing() {
     app.reaches("public", &["dead"]).await;
     running.stop().await;
 
-    assert_has(&app.texts("SELECT last_error FROM outbox").await[0], "closed account");
+    assert_has(&app.texts("SELECT text FROM outbox_failure_text").await[0], "closed account");
 }
 
 #[tokio::test]

@@ -198,7 +198,7 @@ async fn a_restored_consumer_waits_for_what_its_backup_lacks() {
     // Nobody may be connected while the database is copied.
     pipeline.receiver.stop().await;
     pipeline.consumer.pool.close().await;
-    let backup = pipeline.consumer.database.copy().await;
+    let backup = pipeline.consumer.database.physical_copy().await;
     pipeline.consumer = App::connected_to(pipeline.consumer.database).await;
     pipeline.receiver = start_receiver(&pipeline.consumer, &pipeline.sqs).await;
     pipeline.send(STEP, 2..=3).await;

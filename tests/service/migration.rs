@@ -96,8 +96,7 @@ async fn the_owners_migration_lets_the_service_migrate_and_run_under_its_login()
 #[tokio::test]
 async fn it_leaves_nothing_to_the_command() {
     let deployment = Deployment::new().await;
-    let file = deployment
-        .file(&format!("login = '{}'\noutbox.order-guard = true", deployment.name), "event-type = ['Step', 'Other']");
+    let file = deployment.file(&format!("login = '{}'", deployment.name), "event-type = ['Step', 'Other']");
     deployment.migrate(&file).await;
     let privileges = deployment.privileges().await;
 
@@ -110,8 +109,7 @@ async fn it_leaves_nothing_to_the_command() {
 #[tokio::test]
 async fn it_only_reads_if_nothing_is_pending() {
     let deployment = Deployment::new().await;
-    let file =
-        deployment.file(&format!("login = '{}'\noutbox.order-guard = true", deployment.name), "event-type = 'Step'");
+    let file = deployment.file(&format!("login = '{}'", deployment.name), "event-type = 'Step'");
     deployment.migrate(&file).await;
     let guards = "SELECT tgname::text FROM pg_trigger WHERE tgname = 'outbox_guard' AND tgrelid = 'outbox'::regclass";
     assert_eq!(deployment.app.texts(guards).await.len(), 1);

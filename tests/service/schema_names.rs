@@ -57,6 +57,18 @@ async fn a_renamed_outbox_is_not_installed() {
 }
 
 #[tokio::test]
+async fn an_outbox_that_names_no_service_is_left_behind_only_without_a_backlog() {
+    let app = empty().await;
+    assert_has(&app.run("migrate --schema=old"), "exit 0");
+    app.sql("SELECT old.outbox_enqueue('order', '1', 'Placed', '{}')").await;
+    let service = || Service::new("shop", app.pool.clone()).outbox(Outbox::in_schema("new"));
+    assert_has(&refused_migration(service()).await, "outbox in schema old");
+
+    app.sql("DELETE FROM old.outbox").await;
+    service().migrate().await.unwrap();
+}
+
+#[tokio::test]
 async fn the_command_protects_an_inbox_that_no_rust_service_handles() {
     let app = empty().await;
     let file = |schema| format!("service.shop.inbox.{schema}.webhook = 'http://127.0.0.1:1'");

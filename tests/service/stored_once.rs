@@ -122,13 +122,11 @@ async fn a_type_moves_to_an_inbox_only_after_its_applied_messages_are_done() {
         TempFile::new("[service.shop]\noutbox.route.order = 'inbox:ledger'\ninbox.ledger.embedded-handler = true");
     let program = Outbox::new().env("OUTBOX_CONFIG", file.path()).env("SHOP_DATABASE_URL", app.database.url());
     assert_has(&program.run(&["reconcile", "--older-than=0s"]), "1 message compared: no difference");
-    let history = app.run("consumer add inbox:ledger --aggregate-type=order --from=all --reason=test");
-    assert_has(&history, "it applies them again");
-    assert_eq!(history.code, 2);
-    // A new inbox has no later messages, so a script gets only the warning.
-    let history = app.run("consumer add inbox:mail --aggregate-type=order --from=all --reason=test");
-    assert_has(&history, "it applies them again");
-    assert_eq!(history.code, 0);
+    for inbox in ["ledger", "mail"] {
+        let history = app.run(&format!("consumer add inbox:{inbox} --aggregate-type=order --from=all --reason=test"));
+        assert_has(&history, "it applies them again");
+        assert_eq!(history.code, 2);
+    }
 }
 
 #[tokio::test]

@@ -135,7 +135,7 @@ def restore_shipping(shop: Shop, dump: Path, backup_time: str) -> None:
     shop.administer(f"CREATE DATABASE {shop.prefix}_shipping")
     run_on_shipping(shop, "pg_restore", "--exit-on-error", dump)
 
-    restore = ("restore", "--service", "shipping", "--backup-time", backup_time, *REASON, "--yes")
+    restore = ("restore", "--service", "shipping", "--backup-time", backup_time, *REASON, "--yes", "--original")
     assert shop.run_outbox(*restore, timeout=BACKLOG_TIMEOUT).returncode == 1, "it must report the hold"
     shop.start("shipping", EXAMPLE / "start", "shipping")
     until("shipping listens", lambda: is_listening(shop.port("shipping")))

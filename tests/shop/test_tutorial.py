@@ -9,7 +9,7 @@ import os
 import re
 import shutil
 import subprocess
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from pathlib import Path
 
 from harness import ROOT, Shop, free_port, until
@@ -42,6 +42,19 @@ def delete_database_and_queue(shop: Shop, service: str) -> None:
     subprocess.call(["curl", "--silent", "--output", os.devnull, endpoint, "--data", form], env=shop.env)
 
 
+def delete_roles(shop: Shop) -> None:
+    for login in ("operator", "orders", "payments"):
+        shop.administer(f"DROP ROLE IF EXISTS {shop.prefix}_{login}")
+
+
+def warnings_of_start(shop: Shop, service: str) -> list[str]:
+    """The lines above the level INFO that precede the first failure, which the tutorial causes."""
+    log = (shop.folder / f"examples/checkout/{service}.log").read_text()
+    assert "INFO" in log
+    start = takewhile(lambda line: "event.type" not in line, log.splitlines())
+    return [line for line in start if "INFO" not in line]
+
+
 def expect(shop: Shop, query: str, output: str) -> None:
     pattern = re.compile(".*".join(map(re.escape, output.strip().split("..."))), re.DOTALL)
     until(f"{query} prints {output}", lambda: pattern.fullmatch(output_of(shop, query).strip()), timeout=120)
@@ -52,6 +65,7 @@ def test_the_tutorial_works_as_written(shop: Shop) -> None:
     shop.ports |= {port: free_port() for port in ("8080", "8081", "8082", "9090")}
     shop.env["TMPDIR"] = str(shop.folder)
     create_clone(shop)
+    shop.cleanup.callback(delete_roles, shop)
     for service in ("orders", "payments"):
         shop.cleanup.callback(delete_database_and_queue, shop, service)
     shop.start("shell", "bash", "-euo", "pipefail")
@@ -63,3 +77,5 @@ def test_the_tutorial_works_as_written(shop: Shop) -> None:
             expect(shop, block, next_block)
         elif language == "bash":
             enter(shop, block)
+
+    assert warnings_of_start(shop, "orders") + warnings_of_start(shop, "payments") == []

@@ -222,7 +222,8 @@ const GUARDS: &[Guard] = &[
         arguments: "LEASES, array_fill('done'::text, ARRAY[500]), array_fill(0::float8, ARRAY[500]), \
             array_fill(NULL::text, ARRAY[500]), array_fill('m'::text, ARRAY[500]), array_fill('1'::text, ARRAY[500]), \
             array_fill('orders.fifo'::text, ARRAY[500]), array_fill(true, ARRAY[500]), array_fill(false, ARRAY[500]), \
-            array_fill(NULL::text, ARRAY[500]), array_fill(pg_postmaster_start_time(), ARRAY[500])",
+            array_fill(NULL::text, ARRAY[500]), array_fill(NULL::text, ARRAY[500]), \
+            array_fill(pg_postmaster_start_time(), ARRAY[500])",
         given: LEASED,
         leads: "outbox_pkey",
         others: &["outbox_unfinished"],

@@ -94,9 +94,10 @@ async fn a_database_that_was_restored_from_a_dump_gives_new_messages_ids_far_ahe
 
 #[tokio::test]
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
-async fn a_restored_dump_keeps_its_source() {
+async fn a_restored_dump_of_a_database_that_has_sent_keeps_its_source() {
     for (postgres, major) in Postgres::all() {
-        let from = Database::on(postgres).await;
+        let from = used(postgres).await;
+        execute(&from.store().await, "UPDATE outbox SET lease_version = 1 WHERE id = 5001").await;
         let Some(pg_dump) = pg_dump(&from.store().await, major).await else { continue };
         let to = Database::unmigrated(postgres).await;
         restore(&pg_dump, &[], &from, &to);

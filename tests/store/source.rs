@@ -24,18 +24,17 @@ async fn an_upgrade_stores_the_source_that_released_dispatchers_use() {
 }
 
 #[tokio::test]
-async fn a_copy_is_reported_until_an_operator_keeps_or_renews_its_source() {
+async fn the_copy_of_an_unused_database_draws_a_source_once() {
     let original = Database::new().await;
-    let copies = [(original.copy().await, NewSource::Keep), (original.copy().await, NewSource::Random)];
-    let source = original.store().await.source().await.unwrap();
-    for (copy, decision) in copies {
-        let store = copy.store().await;
-        assert_eq!(store.source().await.unwrap(), source);
-        assert_eq!(store.check_identity(None).await.state, State::Warning);
-        store.set_source(decision, "ann", "why").await.unwrap();
-        assert_eq!(store.source().await.unwrap() == source, decision == NewSource::Keep);
-        assert_eq!(store.check_identity(None).await.state, State::Ok);
-    }
+    let copy = original.copy().await;
+    let (original, copy) = (original.store().await, copy.store().await);
+
+    let drawn = copy.source().await.unwrap();
+
+    assert_ne!(drawn, original.source().await.unwrap());
+    assert_eq!(drawn, copy.source().await.unwrap());
+    // A test cleaner can still empty it.
+    test_support::execute(&copy, "TRUNCATE outbox_audit").await;
 }
 
 #[tokio::test]

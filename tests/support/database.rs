@@ -102,6 +102,20 @@ impl Database {
         Self::create(self.admin_url.clone(), &format!("TEMPLATE {}", self.name)).await
     }
 
+    /// A clone that stands in for a standby or a snapshot, which cannot tell that it has moved.
+    pub async fn physical_copy(&self) -> Self {
+        const AS_BEFORE: &str = "DO $$ DECLARE identity regclass; BEGIN \
+            FOR identity IN SELECT oid FROM pg_class WHERE relname = 'outbox_identity' LOOP \
+                EXECUTE format('UPDATE %s SET location = DEFAULT', identity); \
+            END LOOP; END $$";
+
+        let copy = self.copy().await;
+        let mut connection = PgConnection::connect(copy.url()).await.unwrap();
+        execute(&mut connection, AS_BEFORE.to_owned()).await;
+        connection.close().await.unwrap();
+        copy
+    }
+
     /// A database in which nothing was ever migrated.
     pub async fn unmigrated(postgres: Postgres) -> Self {
         Self::create(postgres.url(), "").await

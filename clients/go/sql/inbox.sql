@@ -102,8 +102,8 @@ BEGIN
         RAISE EXCEPTION 'outbox_migrations is empty, and schema % matches no version of the '
             'outbox: load a complete dump, including functions, or copy the rows of '
             'outbox_migrations from the original database', current_schema();
-    ELSIF installed > 58 THEN
-        RAISE EXCEPTION 'outbox_migrations is empty, and schema version % is newer than 58: '
+    ELSIF installed > 63 THEN
+        RAISE EXCEPTION 'outbox_migrations is empty, and schema version % is newer than 63: '
             'migrate with the newer program', installed;
     END IF;
 
@@ -162,12 +162,17 @@ BEGIN
         (50, 'schedules', '03bf5900308bc58413bc43ae83581a262ab976413426b0998bd53823f128408e0b879b7c9aae5db627ac4a37025390e5'),
         (51, 'public functions', '5a56c3f7d2e38023f339ca1bcf0f52787fc8aceff3ede2482ff39d6165be3e5f38c2353a408e3a044f8798745b7a3bdb'),
         (52, 'reorder', '328a978c275ec8191f9e823bb0d0bc177ee6b5bfff78ff4a1ddec42dc67cfb681da3c407ab53826d8925cc66d4a3d204'),
-        (53, 'predecessors', 'f5cc3eb5cac42ec5de530edd784846b19dd2aa7422ed38f53f0b6bc3c9a2a4621afdb028f67b75e4a052491d088baaa1'),
+        (53, 'predecessors', 'c830b5c2a587d9a565240f2dabd3f515e505f9925694eb104206cc3a66e63b837b8f8d8c1a169af23f5ec01fd107cbb3'),
         (54, 'calls', 'd038f75bbacc9aa3b5493dabace44de38cc300f279a381e78e5fddd6a9003c8e90cba3d1505511d024a9a4edf311609a'),
         (55, 'services', 'b06c4727a8cdd58ce1395a9f4820325c830b96eef93e1f404d5f80bba4325481874bf354aa013899e1b596b66cdc323f'),
         (56, 'clones and rollbacks', '328a381053131b07a38235cd0ad6e498028fff76fa22255882187b67adbf56ce803255bb006413f2b4e92075de12cbbe'),
         (57, 'order guard', '32969018881b52c0172fd1c76cb31de0a4f0e3847f37e03bb8d59bbb4aede0775e330581b418ae908db323cc23909d9a'),
-        (58, 'protected gates', '4ab29705f2b60db4a5a12868cfdded57b38c345e32e58bb6b2261deff4638fa44fb1f88f72378e9329fafa0c56fd41a3')
+        (58, 'protected gates', '4ab29705f2b60db4a5a12868cfdded57b38c345e32e58bb6b2261deff4638fa44fb1f88f72378e9329fafa0c56fd41a3'),
+        (59, 'moves', '7674dc8c31b730fba88232a627ba8d1b25fd003442e686bf2428b894869a8b446053f980caf83c3f31d1da73237d2c9e'),
+        (60, 'role prefix', '391f8f7028399f345a6ccbcd148ccb213db1ed7be875815c2be8c81a2a6ffbb58c6aa84b65e8ed04df5e5be592c944ba'),
+        (61, 'failure texts', 'c59ea9d6242957579d09a414d0622b4c24e2af2ef6802e065764e6200c4af68794446dff6b7da803363b9a9249295a5c'),
+        (62, 'withhold texts', 'ffba2d9fb497829396a7e0e7c7dc95c48cace76abeb1c472ccbe06c92c23c619504645602fb89d9f1a8e0fb99bbc0961'),
+        (63, 'refusals', 'bce2db93ed674b74d3327be65f99c6129c4d216b8631a059244a414f1230be287cd73a79a398b1c8d980c55a324bd212')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -295,7 +300,7 @@ END IF;
 -- Apply the missing migrations, and record them as `outbox migrate` does.
 DECLARE
     -- A client package lowers this, so that a committed migration always installs the same version.
-    last_version CONSTANT integer := 58;
+    last_version CONSTANT integer := 63;
     draws_source CONSTANT boolean := to_regclass('outbox') IS NULL AND last_version >= 43;
     migration record;
     is_intact boolean;
@@ -13417,9 +13422,39 @@ END
 $$;
 $outbox_sql$),
 
-(53, 'predecessors', 'f5cc3eb5cac42ec5de530edd784846b19dd2aa7422ed38f53f0b6bc3c9a2a4621afdb028f67b75e4a052491d088baaa1',
+(53, 'predecessors', 'c830b5c2a587d9a565240f2dabd3f515e505f9925694eb104206cc3a66e63b837b8f8d8c1a169af23f5ec01fd107cbb3',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 53;',
 $outbox_sql$-- Lets an inbox wait for the predecessor that a message names. It rewrites no table.
+
+-- From schema 59 on, a database that has moved neither sends nor receives. This block asks beforehand, so that
+-- an upgrade does not stop the delivery. Like the next one, it changes nothing, and works on every released schema.
+DO $has_not_moved$
+DECLARE
+    is_used boolean;
+    evidence text;
+BEGIN
+    IF to_regclass('outbox_identity') IS NULL THEN
+        RETURN;
+    ELSIF NOT EXISTS (SELECT FROM outbox_identity AS i WHERE i.location <> outbox_location()) THEN
+        RETURN;
+    END IF;
+
+    is_used := EXISTS (SELECT FROM outbox AS o WHERE o.lease_version > 0)
+        OR EXISTS (SELECT FROM outbox_destination AS d WHERE d.kind = 'dispatcher');
+    FOREACH evidence IN ARRAY ARRAY['outbox_received', 'outbox_received_expired', 'outbox_purge_bound'] LOOP
+        CONTINUE WHEN is_used OR to_regclass(evidence) IS NULL;
+        EXECUTE format('SELECT EXISTS (SELECT FROM %I)', evidence) INTO is_used;
+    END LOOP;
+
+    IF is_used THEN
+        RAISE EXCEPTION 'schema % was restored, upgraded or copied from another database, and would pause after this '
+            'upgrade. If this is the original, run `outbox source --keep --reason TEXT`. If it is a copy, run '
+            '`outbox source --renew --reason TEXT`. Then migrate again',
+            (SELECT relnamespace::regnamespace FROM pg_class WHERE oid = 'outbox'::regclass)
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+END
+$has_not_moved$;
 
 -- The link to the predecessor takes an attribute and 512 bytes of each ordered message, and a handler's
 -- message is now refused if it has no room for outbox-cause. This block stops the upgrade while a
@@ -17548,6 +17583,1154 @@ BEGIN
     END LOOP;
 END
 $$;
+$outbox_sql$),
+
+(59, 'moves', '7674dc8c31b730fba88232a627ba8d1b25fd003442e686bf2428b894869a8b446053f980caf83c3f31d1da73237d2c9e',
+'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 59;',
+$outbox_sql$-- A database that has moved pauses until an operator says whether it is the original. It rewrites no table.
+
+ALTER TABLE outbox_identity ADD COLUMN move_expected_until timestamptz, ADD COLUMN original_source text COLLATE "C";
+COMMENT ON COLUMN outbox_identity.move_expected_until IS
+    'Until then, the next database that this one becomes is the original, and does not pause';
+COMMENT ON COLUMN outbox_identity.original_source IS 'In a declared copy: the source of its original';
+
+CREATE TABLE outbox_queue (
+    address text COLLATE "C" PRIMARY KEY,
+    is_inherited boolean NOT NULL DEFAULT false
+);
+COMMENT ON TABLE outbox_queue IS
+    'The queues, topics and other databases'' inboxes that this outbox or inbox has sent to or read';
+COMMENT ON COLUMN outbox_queue.is_inherited IS 'This database is a declared copy, and its original uses the address';
+
+-- Until now, only a running dispatcher's lease has named its queues. A copy may have been declared before this upgrade.
+WITH declared AS (
+    SELECT a.before ->> 'source' AS original_source
+    FROM (SELECT * FROM outbox_audit WHERE kind = 'outbox' AND action = 'source' ORDER BY id DESC LIMIT 1) AS a
+    WHERE a.after ? 'is_copy'
+), noted AS (
+    UPDATE outbox_identity SET original_source = d.original_source FROM declared AS d
+)
+INSERT INTO outbox_queue (address, is_inherited)
+SELECT DISTINCT used.address, EXISTS (TABLE declared)
+FROM outbox_destination AS d
+CROSS JOIN LATERAL (SELECT value FROM jsonb_each_text(d.routes) UNION SELECT unnest(d.source_queues)) AS used (address)
+WHERE d.kind = 'dispatcher' AND (used.address LIKE 'arn:%' OR used.address ~ '^[^:]+/[^:]+$');
+
+DO $$
+BEGIN
+    EXECUTE format('ALTER TABLE outbox_queue OWNER TO %s',
+                   (SELECT relowner::regrole FROM pg_class WHERE oid = 'outbox'::regclass));
+END
+$$;
+
+-- `make migration` generates the rest from migrations/functions. Do not edit it here.
+
+-- Execute: dispatcher, operator, receiver
+CREATE OR REPLACE FUNCTION outbox_admit(own_source text, addresses text[]) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    pause text;
+BEGIN
+    PERFORM outbox_settle_move();
+    pause := outbox_pause(own_source, addresses);
+    IF pause IS NOT NULL THEN
+        RAISE EXCEPTION '%', pause USING ERRCODE = 'OBOX2';
+    END IF;
+
+    IF NOT addresses <@ ARRAY(SELECT q.address COLLATE "default" FROM outbox_queue AS q) THEN
+        INSERT INTO outbox_queue (address) SELECT DISTINCT unnest(addresses) ORDER BY 1 ON CONFLICT DO NOTHING;
+    END IF;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_admit IS
+    'Before a process sends or receives: fails if the database is paused, and otherwise records its queues';
+
+-- With `move_within`, it also confirms the next database that this one becomes in that time. The limit keeps a
+-- later backup from confirming itself in a rehearsal.
+--
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_confirm_original(operator_name text, why text, move_within interval)
+RETURNS text LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    kept outbox_identity;
+BEGIN
+    INSERT INTO outbox_identity (source, move_expected_until) VALUES (outbox_audited_source(), now() + move_within)
+    ON CONFLICT (one) DO UPDATE SET location = excluded.location, move_expected_until = excluded.move_expected_until
+    RETURNING * INTO kept;
+
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    VALUES (operator_name, 'source', 'outbox', 'outbox', why, jsonb_build_object('source', kept.source),
+            jsonb_strip_nulls(jsonb_build_object('source', kept.source, 'move_expected_until', kept.move_expected_until)));
+    RETURN kept.source;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_confirm_original IS
+    'For `outbox source --keep`: ends the pause of a database that has moved, and returns its source';
+
+-- A logical copy has the source, the queues and the unsent messages of its original, and only an operator
+-- knows which of the two continues. Until then, neither sending nor receiving is safe (P1, P9).
+--
+-- `own_source` is the source under which the caller sends, and `addresses` are the queues that it uses.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_pause(own_source text DEFAULT NULL, addresses text[] DEFAULT '{}')
+RETURNS text LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
+DECLARE
+    stored outbox_identity;
+    inherited text;
+BEGIN
+    SELECT * INTO stored FROM outbox_identity;
+    IF stored.location <> outbox_location() THEN
+        -- A database that was never used, such as a test's copy of a template, can harm nobody.
+        IF stored.move_expected_until > now()
+            OR NOT (EXISTS (SELECT FROM outbox_queue) OR EXISTS (SELECT FROM outbox_received)
+                    OR EXISTS (SELECT FROM outbox_received_expired) OR EXISTS (SELECT FROM outbox_purge_bound)
+                    OR EXISTS (SELECT FROM outbox AS o WHERE o.lease_version > 0))
+        THEN
+            RETURN NULL;
+        END IF;
+        RETURN 'this database was restored, upgraded or copied, so it neither sends nor receives. If it is the '
+            'original, run `outbox restore` if it has lost commits, and otherwise `outbox source --keep --reason '
+            'TEXT`. If it is a copy, run `outbox source --renew --reason TEXT`';
+    END IF;
+
+    IF own_source = stored.original_source THEN
+        RETURN 'this database is a copy, but this process has the source of its original: restart it, without '
+            '--source or the key `source`';
+    END IF;
+
+    SELECT min(q.address) INTO inherited FROM outbox_queue AS q WHERE q.is_inherited AND q.address = ANY (addresses);
+    RETURN 'this database is a copy, and ' || inherited || ' belongs to its original: give the copy its own. If '
+        'both are meant to use it, as shards are, run `outbox source --keep --share-queues --reason TEXT`';
+END
+$$;
+
+COMMENT ON FUNCTION outbox_pause IS
+    'Why this database neither sends nor receives, or NULL';
+
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_settle_move() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    is_expected boolean;
+    drawn CONSTANT text := right(gen_random_uuid()::text, 12);
+BEGIN
+    IF NOT EXISTS (SELECT FROM outbox_identity AS i WHERE i.location <> outbox_location())
+        OR outbox_pause() IS NOT NULL
+    THEN
+        RETURN;
+    END IF;
+
+    SELECT i.move_expected_until > now() INTO is_expected
+    FROM outbox_identity AS i WHERE i.location <> outbox_location() FOR UPDATE;
+    IF NOT FOUND THEN
+        -- Another session was first.
+        RETURN;
+    ELSIF is_expected THEN
+        PERFORM outbox_confirm_original(session_user, 'the move was expected', NULL);
+        RETURN;
+    END IF;
+
+    -- Its entry looks like that of a new installation, which is the only kind that a test cleaner can empty.
+    UPDATE outbox_identity SET source = drawn, location = DEFAULT, move_expected_until = NULL WHERE one;
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    VALUES (session_user, 'source', 'outbox', 'outbox', 'a copy of an unused database', '{}',
+            jsonb_build_object('source', drawn));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_settle_move IS
+    'Internal: confirms a move that was expected, and gives the copy of an unused database a new source';
+
+-- Each array has one element per message, in arrival order. Those with a default describe what a
+-- broker has done to a message, so a direct route omits them. An external event has passed no broker
+-- and is no copy of an outbox's message, so only its source and id identify it.
+--
+-- The steps have no settings of their own, and run with this function's.
+--
+-- Execute: receiver
+CREATE OR REPLACE FUNCTION outbox_store(
+    sources text[], producer_ids text[], outbox_ids bigint[], aggregate_types text[],
+    aggregate_ids text[], event_types text[], bodies text[], message_headers jsonb[],
+    digests bytea[] DEFAULT NULL, deduplication_ids text[] DEFAULT NULL,
+    are_escaped boolean[] DEFAULT NULL, originals text[] DEFAULT NULL, from_kafka jsonb[] DEFAULT NULL,
+    are_external boolean DEFAULT false, OUT stored integer, OUT duplicates integer, OUT gated integer)
+LANGUAGE plpgsql SECURITY DEFINER
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    has_sourceless CONSTANT boolean := 'outbox:unknown' = ANY (sources);
+    has_foreign CONSTANT boolean := array_position(outbox_ids, NULL) IS NOT NULL;
+    is_inbox boolean;
+    has_moved boolean;
+    subscribed text[];
+    unversioned text;
+    discarded text[];
+    discard outbox_incoming;
+    -- Those that came through a queue. A successor can name them.
+    discards outbox_incoming[] := '{}';
+    body record;
+    message outbox_incoming;
+    messages outbox_incoming[] := '{}';
+    ordinary integer[];
+    admitted outbox_incoming[] := '{}';
+BEGIN
+    SELECT EXISTS (SELECT FROM pg_trigger AS t
+                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox'),
+           ARRAY(SELECT s.event_type FROM outbox_subscription AS s),
+           cardinality(sources) > 0 AND (SELECT i.location FROM outbox_identity AS i WHERE i.one) <> outbox_location()
+    INTO is_inbox, subscribed, has_moved;
+    IF NOT is_inbox THEN
+        RAISE EXCEPTION 'schema % is an outbox, which would send received messages again: create '
+            'an inbox with `outbox migrate --inbox --schema NAME`', current_schema()
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        RAISE EXCEPTION 'outbox_receive must see what other receivers commit: call it under READ '
+            'COMMITTED' USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF coalesce(cardinality(sources), 0) <> ANY (ARRAY[
+        cardinality(producer_ids), cardinality(outbox_ids), cardinality(aggregate_types),
+        cardinality(aggregate_ids), cardinality(event_types), cardinality(bodies),
+        cardinality(message_headers)])
+    THEN
+        RAISE EXCEPTION 'the arrays differ in length: give each one element per message'
+            USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+
+    -- A provider's event comes through the application's API, which a pause leaves running.
+    IF has_moved AND are_external THEN
+        PERFORM outbox_settle_move();
+    ELSIF has_moved THEN
+        PERFORM outbox_admit(NULL, '{}');
+    END IF;
+
+    -- The caller acknowledges the messages after the commit.
+    IF current_setting('synchronous_commit') = 'off' THEN
+        PERFORM set_config('synchronous_commit', 'on', true);
+    END IF;
+
+    FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
+        IF subscribed <> '{}' THEN
+            unversioned := regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '');
+            -- A message without a type may have lost it on its way. Nothing could resend an external one.
+            IF NOT are_external AND unversioned <> ALL (subscribed || 'unknown'::text) THEN
+                discarded := array_append(discarded, unversioned);
+                IF deduplication_ids IS NOT NULL AND from_kafka[place] IS NULL AND outbox_ids[place] IS NOT NULL THEN
+                    discard.source := sources[place];
+                    discard.outbox_id := outbox_ids[place];
+                    discard.aggregate_id := aggregate_ids[place];
+                    discard.link := message_headers[place] ->> 'outbox:link';
+                    discards := array_append(discards, discard);
+                END IF;
+                CONTINUE;
+            END IF;
+        END IF;
+        message.source := sources[place];
+        message.producer_id := producer_ids[place];
+        message.outbox_id := outbox_ids[place];
+        message.aggregate_type := aggregate_types[place];
+        message.aggregate_id := aggregate_ids[place];
+        message.event_type := event_types[place];
+        message.payload := to_jsonb(bodies[place]);
+        message.link := message_headers[place] ->> 'outbox:link';
+        message.headers := message_headers[place] - 'outbox:link' || jsonb_build_object(
+            'outbox:body', 'text', 'outbox:source', message.source, 'outbox:id', message.producer_id);
+        message.written_at := message.headers ->> 'outbox:time';
+        message.deduplication_id := deduplication_ids[place];
+        message.is_escaped := are_escaped[place];
+        message.original := originals[place];
+        message.kafka := from_kafka[place];
+        -- The default is the digest that outbox_receive_parse gives the same message from a queue.
+        message.digest := coalesce(digests[place], sha256(convert_to((
+            message_headers[place] - '{traceparent,tracestate,outbox:time,outbox:moved-to}'::text[]
+            || jsonb_strip_nulls(jsonb_build_object(
+                'aggregate-type', message.aggregate_type, 'event-type', message.event_type,
+                'created-at', message.headers -> 'outbox:time')))::text
+            || bodies[place], getdatabaseencoding())));
+        IF are_external IS NOT TRUE THEN
+            body := outbox_receive_body(message.payload);
+            message.body_hash := body.hash;
+            message.envelope_id := body.envelope_id;
+        END IF;
+        messages := array_append(messages, message);
+    END LOOP;
+
+    IF discarded IS NOT NULL THEN
+        PERFORM outbox_store_discards(discarded);
+    END IF;
+
+    IF cardinality(messages) + cardinality(discards) = 0 THEN
+        SELECT 0, 0, 0 INTO stored, duplicates, gated;
+        RETURN;
+    END IF;
+
+    -- All locks come first, so that the next statement sees what their holders have committed.
+    PERFORM outbox_store_lock(messages || discards, has_sourceless, has_foreign AND NOT are_external);
+    IF are_external THEN
+        PERFORM outbox_store_lock_ids(messages);
+    END IF;
+    IF has_sourceless THEN
+        messages := outbox_recall_sources(messages);
+        discards := outbox_recall_sources(discards);
+    END IF;
+
+    IF cardinality(discards) > 0 THEN
+        INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state)
+        SELECT d.aggregate_id, d.source, d.outbox_id, 'discarded' FROM unnest(discards) AS d
+        ON CONFLICT DO NOTHING;
+    END IF;
+
+    -- For a single message, a verdict costs less than this shortcut.
+    IF cardinality(messages) > 1 AND NOT (has_sourceless OR has_foreign) THEN
+        ordinary := outbox_classify_ordinary(messages);
+    END IF;
+    admitted := outbox_store_admit(messages, ordinary, are_external);
+
+    gated := 0;
+    IF cardinality(admitted) > 0 THEN
+        gated := outbox_store_insert(admitted);
+    END IF;
+    IF are_external IS NOT TRUE THEN
+        gated := outbox_store_waits(messages || discards, admitted, gated);
+    END IF;
+    stored := cardinality(admitted) - gated;
+    duplicates := cardinality(messages) - cardinality(admitted);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_store IS
+    'Internal: the one way into an inbox. It drops duplicates, and stores doubtful messages as gates';
+
+-- The owner of the tables owns each new function. A function that runs with its owner's privileges,
+-- or has a search_path, finds only the objects of this schema.
+DO $$
+DECLARE
+    schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
+    owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
+    created CONSTANT name[] := '{
+        outbox_admit, outbox_confirm_original, outbox_pause, outbox_settle_move}';
+    replaced CONSTANT name[] := '{
+        outbox_store}';
+    name text;
+BEGIN
+    FOREACH name IN ARRAY created LOOP
+        EXECUTE format('ALTER FUNCTION %I OWNER TO %s', name, owner);
+    END LOOP;
+    FOR name IN
+        SELECT p.proname FROM pg_proc AS p
+        WHERE p.pronamespace = schema AND p.proname = ANY (created || replaced)
+          AND (p.prosecdef OR p.proconfig::text LIKE '%search_path=%')
+    LOOP
+        EXECUTE format('ALTER FUNCTION %I SET search_path = %s, pg_temp', name, schema);
+    END LOOP;
+END
+$$;
+
+REVOKE ALL ON FUNCTION outbox_admit, outbox_confirm_original, outbox_settle_move FROM PUBLIC;
+
+GRANT EXECUTE ON FUNCTION outbox_pause TO PUBLIC;
+
+-- The role dispatcher can have any prefix, so its privilege on outbox_raise_horizon identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_raise_horizon'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_admit TO %s', grantee);
+    END LOOP;
+END
+$$;
+
+-- The role operator can have any prefix, so its privilege on outbox_erase identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_erase'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_admit, outbox_confirm_original TO %s', grantee);
+    END LOOP;
+END
+$$;
+
+-- The role receiver can have any prefix, so its privilege on outbox_receive identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_receive'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_admit TO %s', grantee);
+    END LOOP;
+END
+$$;
+$outbox_sql$),
+
+(60, 'role prefix', '391f8f7028399f345a6ccbcd148ccb213db1ed7be875815c2be8c81a2a6ffbb58c6aa84b65e8ed04df5e5be592c944ba',
+'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 60;',
+$outbox_sql$-- Each installation has roles of its own, unless they are shared on purpose. It rewrites no table.
+
+ALTER TABLE outbox_identity ADD COLUMN role_prefix text;
+COMMENT ON COLUMN outbox_identity.role_prefix IS
+    'The prefix of the roles that `outbox migrate` has derived. NULL if it was given one, or has set up none';
+
+-- `make migration` generates the rest from migrations/functions. Do not edit it here.
+
+-- A login with the roles of one database has them in every other that uses them. So a prefix that nobody has
+-- chosen is used only if no other database has it, and otherwise gets a suffix. Roles that are shared already
+-- stay, since logins depend on them, unless that would give them to one of `logins`, or `separates` is true.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_role_prefix(wanted text, is_derived boolean, logins text[], separates boolean)
+RETURNS text LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+DECLARE
+    -- With the suffix, it has no more than the 50 characters of any prefix.
+    stem CONSTANT text := left(wanted, 43);
+    stored CONSTANT text := (SELECT i.role_prefix FROM outbox_identity AS i);
+    candidate text := CASE WHEN is_derived AND stored ~ ('^' || stem || '_[0-9a-f]{6}$') THEN stored ELSE wanted END;
+    is_used_here boolean;
+BEGIN
+    WHILE is_derived LOOP
+        SELECT s.is_used_here INTO is_used_here FROM outbox_shared_roles() AS s WHERE s.prefix = candidate;
+        EXIT WHEN NOT FOUND;
+        EXIT WHEN is_used_here AND NOT separates AND NOT EXISTS (
+            SELECT FROM pg_roles AS login
+            WHERE login.rolname = ANY (logins) AND NOT EXISTS (
+                SELECT FROM pg_roles AS r
+                WHERE r.rolname ~ ('^' || candidate || '_[a-z]+$') AND pg_has_role(login.oid, r.oid, 'USAGE')));
+        candidate := stem || '_' || left(md5(candidate || '/' || current_database()), 6);
+    END LOOP;
+
+    IF stored IS DISTINCT FROM (CASE WHEN is_derived THEN candidate END) THEN
+        UPDATE outbox_identity SET role_prefix = CASE WHEN is_derived THEN candidate END WHERE one;
+    END IF;
+    RETURN candidate;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_role_prefix IS
+    'For `outbox migrate`: chooses the prefix of this installation''s roles, and stores one that is derived';
+
+-- Roles belong to the whole server. Each set has a dispatcher, so that role stands for the others.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_shared_roles()
+RETURNS TABLE (prefix text, is_used_here boolean, other_databases text[]) LANGUAGE sql STABLE
+SET search_path FROM CURRENT AS $$
+    SELECT left(r.rolname, -length('_dispatcher')),
+           EXISTS (SELECT FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS acl
+                   WHERE p.oid = 'outbox_raise_horizon'::regproc AND acl.grantee = r.oid),
+           used.elsewhere
+    FROM pg_roles AS r
+    CROSS JOIN LATERAL (
+        SELECT ARRAY(SELECT d.datname::text FROM pg_database AS d
+                     WHERE d.datname <> current_database()
+                       AND d.oid IN (SELECT s.dbid FROM pg_shdepend AS s
+                                     WHERE (s.refclassid, s.refobjid, s.deptype) = ('pg_authid'::regclass, r.oid, 'a'))
+                     ORDER BY d.datname)) AS used (elsewhere)
+    WHERE r.rolname LIKE '%\_dispatcher' AND used.elsewhere <> '{}'
+$$;
+
+COMMENT ON FUNCTION outbox_shared_roles IS
+    'Internal: the prefixes of the roles that have privileges in other databases of this server';
+
+-- The owner of the tables owns each new function. A function that runs with its owner's privileges,
+-- or has a search_path, finds only the objects of this schema.
+DO $$
+DECLARE
+    schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
+    owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
+    created CONSTANT name[] := '{
+        outbox_role_prefix, outbox_shared_roles}';
+    replaced CONSTANT name[] := '{}';
+    name text;
+BEGIN
+    FOREACH name IN ARRAY created LOOP
+        EXECUTE format('ALTER FUNCTION %I OWNER TO %s', name, owner);
+    END LOOP;
+    FOR name IN
+        SELECT p.proname FROM pg_proc AS p
+        WHERE p.pronamespace = schema AND p.proname = ANY (created || replaced)
+          AND (p.prosecdef OR p.proconfig::text LIKE '%search_path=%')
+    LOOP
+        EXECUTE format('ALTER FUNCTION %I SET search_path = %s, pg_temp', name, schema);
+    END LOOP;
+END
+$$;
+
+REVOKE ALL ON FUNCTION outbox_role_prefix FROM PUBLIC;
+
+GRANT EXECUTE ON FUNCTION outbox_shared_roles TO PUBLIC;
+$outbox_sql$),
+
+(61, 'failure texts', 'c59ea9d6242957579d09a414d0622b4c24e2af2ef6802e065764e6200c4af68794446dff6b7da803363b9a9249295a5c',
+'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 61;',
+$outbox_sql$-- The text of a handler's error moves to a table that only those may read who may read payloads. It rewrites no table.
+
+ALTER TABLE outbox ADD COLUMN cause_key text;
+COMMENT ON COLUMN outbox.cause_key IS 'The key of the cause of last_error, if that withholds a handler''s text';
+
+CREATE TABLE outbox_failure_text (
+    message_id bigint NOT NULL,
+    number bigint NOT NULL,
+    text text NOT NULL,
+    PRIMARY KEY (message_id, number)
+);
+COMMENT ON TABLE outbox_failure_text IS
+    'What a handler said at each failure of outbox_failure. It may quote the payload, so last_error withholds it';
+
+DO $$
+DECLARE
+    granted record;
+BEGIN
+    EXECUTE format('ALTER TABLE outbox_failure_text OWNER TO %s',
+                   (SELECT relowner::regrole FROM pg_class WHERE oid = 'outbox'::regclass));
+
+    -- Roles can have any prefix. Each gets on the new column what it has on error_code.
+    FOR granted IN
+        SELECT acl.privilege_type, coalesce(nullif(acl.grantee, 0)::regrole::text, 'PUBLIC') AS grantee
+        FROM pg_attribute AS a, aclexplode(a.attacl) AS acl
+        WHERE a.attrelid = 'outbox'::regclass AND a.attname = 'error_code'
+    LOOP
+        EXECUTE format('GRANT %s (cause_key) ON outbox TO %s', granted.privilege_type, granted.grantee);
+    END LOOP;
+
+    -- Whoever may read all columns may read payloads.
+    FOR granted IN
+        SELECT DISTINCT acl.grantee::regrole
+        FROM pg_class AS c, aclexplode(c.relacl) AS acl
+        WHERE c.oid = 'outbox'::regclass AND acl.privilege_type = 'SELECT' AND NOT c.relrowsecurity
+          AND acl.grantee NOT IN (0, c.relowner)
+    LOOP
+        EXECUTE format('GRANT SELECT ON outbox_failure_text TO %s', granted.grantee);
+    END LOOP;
+END
+$$;
+
+-- `make migration` generates the rest from migrations/functions. Do not edit it here.
+
+-- This trigger function writes the history of failed attempts. It sees every gate that is resolved, by any
+-- version of the program, so it also keeps the gates of a wait (P10) and of an expired idempotency key closed.
+--
+-- It also takes a handler's text out of last_error, before any other session can see it there. A BEFORE trigger
+-- would save that second UPDATE, but make every claim compute size_bytes again.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_record_failure() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off AS $$
+DECLARE
+    has_failed CONSTANT boolean :=
+        OLD.status = 'processing' AND NEW.status IN ('pending', 'dead') AND NEW.last_error IS NOT NULL;
+    is_retried CONSTANT boolean := has_failed AND NEW.status = 'pending';
+    error record;
+    failure_number bigint;
+BEGIN
+    error := outbox_split_error(OLD.last_error);
+    IF error.text IS NOT NULL AND NEW.last_error = error.withheld AND NEW.status = OLD.status THEN
+        -- This is that second UPDATE.
+        RETURN NULL;
+    END IF;
+
+    IF OLD.status = 'dead' AND NEW.status <> 'dead' AND EXISTS (
+        SELECT FROM outbox_wait AS w WHERE w.aggregate_id = OLD.aggregate_id AND w.message_id = OLD.id)
+    THEN
+        RAISE EXCEPTION 'message % waits for an earlier message of its aggregate: bring that back with `outbox '
+            'reconcile --repair`, or give it up with `outbox stop-waiting`', OLD.id
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+
+    IF OLD.status = 'dead' AND NEW.status = 'pending' AND EXISTS (
+        SELECT FROM outbox_call AS c WHERE c.message_id = OLD.id AND c.is_key_expired)
+    THEN
+        RAISE EXCEPTION 'message % may have been executed by a provider that no longer knows its key: look it up '
+            'there, and run `outbox retry` with --result-file or --not-executed', OLD.id
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+
+    -- The lock on the message serializes these writes.
+    UPDATE outbox_failure AS f SET is_open = is_retried
+    WHERE (f.message_id, f.number) = (NEW.id, 1) AND f.is_open <> is_retried;
+
+    error := outbox_split_error(NEW.last_error);
+    failure_number := outbox_failed_tries(NEW.id) + has_failed::integer;
+    IF error.text IS NOT NULL THEN
+        UPDATE outbox AS o SET last_error = error.withheld WHERE o.id = NEW.id AND o.last_error = NEW.last_error;
+        INSERT INTO outbox_failure_text (message_id, number, text) VALUES (NEW.id, failure_number, left(error.text, 500))
+        ON CONFLICT (message_id, number) DO UPDATE SET text = excluded.text;
+    END IF;
+
+    IF has_failed THEN
+        INSERT INTO outbox_failure (message_id, number, is_open, error_code, error)
+        VALUES (NEW.id, failure_number, is_retried AND failure_number = 1, NEW.error_code, left(error.withheld, 500))
+        ON CONFLICT DO NOTHING;
+        IF failure_number > 20 THEN
+            DELETE FROM outbox_failure AS f WHERE (f.message_id, f.number) = (NEW.id, failure_number - 19);
+            DELETE FROM outbox_failure_text AS t WHERE (t.message_id, t.number) = (NEW.id, failure_number - 19);
+        END IF;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+-- A dispatcher puts what a handler has said after "; response: ". That text may quote the payload. `text` is NULL
+-- if the error has none, or withholds it already.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_split_error(error text, OUT withheld text, OUT text text)
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    separator CONSTANT text := '; response: ';
+    placeholder CONSTANT text := '(withheld)';
+    place CONSTANT integer := nullif(strpos(error, separator), 0);
+BEGIN
+    text := nullif(substr(error, place + length(separator)), placeholder);
+    withheld := coalesce(left(error, place - 1) || separator || placeholder, error);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_split_error IS
+    'Internal: an error as every reader may see it, and the handler''s text that this withholds';
+
+-- This trigger function deletes what belongs to a deleted message.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_delete_replaced() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    IF TG_OP = 'TRUNCATE' THEN
+        DELETE FROM outbox_replaced WHERE true;
+        DELETE FROM outbox_failure WHERE true;
+        DELETE FROM outbox_failure_text WHERE true;
+        DELETE FROM outbox_call WHERE true;
+        DELETE FROM outbox_cause WHERE true;
+        DELETE FROM outbox_repeat WHERE true;
+        DELETE FROM outbox_unhandled WHERE true;
+        DELETE FROM outbox_reordered WHERE true;
+        DELETE FROM outbox_wait WHERE true;
+        DELETE FROM outbox_absent WHERE state = 'awaited';
+        RETURN NULL;
+    END IF;
+    IF EXISTS (SELECT FROM outbox_wait) THEN
+        DELETE FROM outbox_wait AS w USING deleted AS d WHERE (w.aggregate_id, w.message_id) = (d.aggregate_id, d.id);
+    END IF;
+    IF EXISTS (SELECT FROM outbox_replaced) THEN
+        DELETE FROM outbox_replaced AS r WHERE r.message_id IN (SELECT d.id FROM deleted AS d);
+    END IF;
+    IF EXISTS (SELECT FROM outbox_failure) THEN
+        DELETE FROM outbox_failure AS f WHERE f.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_failure_text) THEN
+        DELETE FROM outbox_failure_text AS t WHERE t.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_call) THEN
+        DELETE FROM outbox_call AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_repeat) THEN
+        UPDATE outbox_repeat AS p SET body = NULL WHERE p.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_unhandled) THEN
+        DELETE FROM outbox_unhandled AS u WHERE u.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    DELETE FROM outbox_cause AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    RETURN NULL;
+END
+$$;
+
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_erase(ids bigint[], operator_name text, why text)
+RETURNS SETOF bigint LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off AS $$
+DECLARE
+    given_id bigint;
+    next_id bigint;
+    audited_names text[];
+    was record;
+    audited_key text;
+BEGIN
+    FOREACH given_id IN ARRAY ids LOOP
+        -- A move behind a late message gives a message a new id, and its older audit entries keep the former ones.
+        next_id := coalesce((SELECT r.message_id FROM outbox_reordered AS r WHERE r.former_id = given_id), given_id);
+        audited_names := next_id::text
+            || ARRAY(SELECT r.former_id::text FROM outbox_reordered AS r WHERE r.message_id = next_id);
+
+        SELECT o.aggregate_id, o.status, o.attempts INTO was
+        FROM outbox AS o WHERE o.id = next_id FOR UPDATE;
+        IF was.status <> 'done' THEN
+            RAISE EXCEPTION 'message % is %: only a sent or skipped message can be erased',
+                next_id, was.status USING ERRCODE = 'object_not_in_prerequisite_state';
+        END IF;
+        UPDATE outbox AS o
+        SET payload = 'null', headers = '{"outbox:body": "erased"}', last_error = NULL, cause_key = NULL
+        WHERE o.id = next_id;
+        DELETE FROM outbox_replaced AS r WHERE r.message_id = next_id;
+        DELETE FROM outbox_failure AS f WHERE f.message_id = next_id;
+        DELETE FROM outbox_failure_text AS t WHERE t.message_id = next_id;
+        DELETE FROM outbox_call AS c WHERE c.message_id = next_id;
+        WITH redacted AS (
+            UPDATE outbox_audit AS a SET before = a.before - 'last_error'
+            WHERE a.kind = 'message' AND a.name = ANY (audited_names) AND a.before ? 'last_error'
+            RETURNING a.aggregate_id
+        ), received AS (
+            -- A digest would confirm a guess of the contents.
+            UPDATE outbox_received AS r SET digest = NULL
+            WHERE r.message_id = next_id AND r.digest IS NOT NULL
+            RETURNING r.aggregate_id)
+        SELECT max(r.aggregate_id) INTO audited_key
+        FROM (TABLE redacted UNION ALL TABLE received) AS r;
+        CONTINUE WHEN was.status IS NULL AND audited_key IS NULL;
+        INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
+        VALUES (operator_name, 'erase', 'message', next_id::text,
+                coalesce(was.aggregate_id, audited_key), why,
+                jsonb_build_object('status', coalesce(was.status, 'purged'), 'attempts', was.attempts),
+                jsonb_build_object('status', coalesce(was.status, 'purged')));
+        RETURN NEXT given_id;
+    END LOOP;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_erase IS
+    'For `outbox erase`: removes the contents and error texts of done or purged messages';
+
+-- The message stays one row, and everything that names its id moves with it. So its record still drops its
+-- duplicates, its cause still recognizes replays (P11), and `outbox reconcile` of any version finds it. A new
+-- table with a message's id needs a line here. Only the audit log keeps the former id.
+--
+-- The caller has locked the row and the aggregate's guard, and the aggregate has no row in outbox_wait.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_reorder_move(old_id bigint) RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+    revision CONSTANT integer := (
+        SELECT count(*) FROM outbox_audit AS a
+        WHERE a.kind = 'message' AND a.name = old_id::text AND a.action IN ('retry', 'replace'));
+    new_id bigint;
+    is_copy boolean;
+    has_older_key boolean;
+BEGIN
+    -- The time of its first try is about to go, but may be that of a call.
+    PERFORM outbox_note_tries(o.id, true) FROM outbox AS o WHERE o.id = old_id AND o.first_tried_at IS NOT NULL;
+
+    -- With an earlier first try, `outbox verify` would take it to have overtaken the late message.
+    UPDATE outbox AS o SET id = DEFAULT, first_tried_at = NULL, done_below = NULL
+    WHERE o.id = old_id
+    RETURNING o.id, o.headers ? 'outbox-original-id' INTO STRICT new_id, is_copy;
+
+    UPDATE outbox_received SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_received_traits SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_received_alias SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_received_cause SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_received_cause SET original_id = new_id WHERE original_id = old_id;
+    UPDATE outbox_repeat SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_replaced SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_failure SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_failure_text SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_call SET message_id = new_id WHERE message_id = old_id;
+    UPDATE outbox_response SET message_id = new_id WHERE message_id = old_id;
+    -- This column has no index.
+    IF is_copy THEN
+        UPDATE outbox_resend_item SET copy_id = new_id WHERE copy_id = old_id;
+    END IF;
+
+    -- After an earlier move, it still has the key from before that, unless it was retried since.
+    UPDATE outbox_reordered AS r
+    SET message_id = new_id, key_revision = CASE WHEN revision = 0 THEN r.key_revision END
+    WHERE r.message_id = old_id;
+    has_older_key := FOUND AND revision = 0;
+    INSERT INTO outbox_reordered (former_id, message_id, key_revision)
+    VALUES (old_id, new_id, CASE WHEN NOT has_older_key THEN revision END);
+    RETURN new_id;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_reorder_move IS
+    'Internal: gives an unfinished message of an inbox the next id, and returns it';
+
+-- The owner of the tables owns each new function. A function that runs with its owner's privileges,
+-- or has a search_path, finds only the objects of this schema.
+DO $$
+DECLARE
+    schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
+    owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
+    created CONSTANT name[] := '{
+        outbox_split_error}';
+    replaced CONSTANT name[] := '{
+        outbox_delete_replaced, outbox_erase, outbox_record_failure, outbox_reorder_move}';
+    name text;
+BEGIN
+    FOREACH name IN ARRAY created LOOP
+        EXECUTE format('ALTER FUNCTION %I OWNER TO %s', name, owner);
+    END LOOP;
+    FOR name IN
+        SELECT p.proname FROM pg_proc AS p
+        WHERE p.pronamespace = schema AND p.proname = ANY (created || replaced)
+          AND (p.prosecdef OR p.proconfig::text LIKE '%search_path=%')
+    LOOP
+        EXECUTE format('ALTER FUNCTION %I SET search_path = %s, pg_temp', name, schema);
+    END LOOP;
+END
+$$;
+
+REVOKE ALL ON FUNCTION outbox_split_error FROM PUBLIC;
+$outbox_sql$),
+
+(62, 'withhold texts', 'ffba2d9fb497829396a7e0e7c7dc95c48cace76abeb1c472ccbe06c92c23c619504645602fb89d9f1a8e0fb99bbc0961',
+'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 62;',
+$outbox_sql$-- Takes handlers' texts out of the errors that are stored already, and the secrets of URLs out of all. It is a
+-- migration of its own, so that no producer waits for it.
+
+-- For new errors, src/model/url_secrets.rs does this.
+CREATE FUNCTION outbox_without_url_secrets(error text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+    SELECT regexp_replace(regexp_replace(error, '(:\\?/\\?/)[^/\s"''`<>]*@', '\1***@', 'g'),
+                          '(/[^?\s"''`<>]*\?)[^\s"''`<>]*[^]\s"''`<>)},.;:\\]', '\1***', 'g')
+$$;
+
+-- Only unfinished and skipped messages have an error, so the other done ones are not read. The own part of an
+-- error that will be retried stays, since the trigger outbox_record_failure would take its change for a result.
+WITH erring AS MATERIALIZED (
+    SELECT o.id, o.last_error, split.text,
+           CASE WHEN o.status IN ('dead', 'done') THEN outbox_without_url_secrets(split.withheld)
+                ELSE split.withheld END AS withheld
+    FROM outbox AS o CROSS JOIN LATERAL outbox_split_error(o.last_error) AS split
+    WHERE o.id = ANY (ARRAY(
+        SELECT u.id FROM outbox AS u WHERE u.status IN ('pending', 'processing', 'dead') AND u.last_error IS NOT NULL
+        UNION
+        SELECT a.name::bigint FROM outbox_audit AS a
+        WHERE a.kind = 'message' AND a.action = 'skip' AND a.name ~ '^[0-9]{1,18}$'))
+), changed AS (
+    UPDATE outbox AS o SET last_error = e.withheld
+    FROM erring AS e
+    WHERE o.id = e.id AND o.last_error = e.last_error AND e.withheld <> e.last_error
+    RETURNING o.id, e.text
+)
+INSERT INTO outbox_failure_text (message_id, number, text)
+SELECT c.id, outbox_failed_tries(c.id), outbox_without_url_secrets(c.text) FROM changed AS c WHERE c.text IS NOT NULL
+ON CONFLICT DO NOTHING;
+
+INSERT INTO outbox_failure_text (message_id, number, text)
+SELECT f.message_id, f.number, outbox_without_url_secrets(split.text)
+FROM outbox_failure AS f CROSS JOIN LATERAL outbox_split_error(f.error) AS split
+WHERE split.text IS NOT NULL
+ON CONFLICT DO NOTHING;
+
+UPDATE outbox_failure SET error = outbox_without_url_secrets((outbox_split_error(error)).withheld)
+WHERE error <> outbox_without_url_secrets((outbox_split_error(error)).withheld);
+
+-- The audit log outlives its messages, so it keeps no text at all. Its trigger allows only the removal of an error.
+DO $$
+DECLARE
+    entries CONSTANT bigint[] := ARRAY(
+        SELECT a.id FROM outbox_audit AS a
+        WHERE a.before ->> 'last_error'
+              <> outbox_without_url_secrets((outbox_split_error(a.before ->> 'last_error')).withheld));
+BEGIN
+    IF entries <> '{}' THEN
+        ALTER TABLE outbox_audit DISABLE TRIGGER outbox_audit_is_unchanged;
+        UPDATE outbox_audit AS a
+        SET before = a.before || jsonb_build_object(
+            'last_error', outbox_without_url_secrets((outbox_split_error(a.before ->> 'last_error')).withheld))
+        WHERE a.id = ANY (entries);
+        ALTER TABLE outbox_audit ENABLE TRIGGER outbox_audit_is_unchanged;
+    END IF;
+END
+$$;
+
+DROP FUNCTION outbox_without_url_secrets;
+$outbox_sql$),
+
+(63, 'refusals', 'bce2db93ed674b74d3327be65f99c6129c4d216b8631a059244a414f1230be287cd73a79a398b1c8d980c55a324bd212',
+'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 63;',
+$outbox_sql$-- Refuses more of what is known to go wrong. It reads no message.
+
+ALTER TABLE outbox_identity ADD COLUMN former_role_prefixes text[] NOT NULL DEFAULT '{}';
+
+COMMENT ON COLUMN outbox_identity.former_role_prefixes IS
+    'The prefixes of the shared roles that `outbox migrate --separate-roles` has given up';
+
+-- It loses an argument.
+DROP FUNCTION outbox_leave_route;
+
+-- `make migration` generates the rest from migrations/functions. Do not edit it here.
+
+-- A wrapper function runs a statement of its own for each row, so all rows but the first would get
+-- false. A test may give a function one message twice, which looks the same. So for a test's message, it is an
+-- error only while a statement that writes is calling the wrapper. `callers` is outbox_apply's call stack.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_apply_check_wrapper(wanted bigint, callers text) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    problem CONSTANT text := format('message %s was passed to outbox_apply again through a function, '
+        'where only the first call is true: call that function once, not for each row', wanted);
+BEGIN
+    -- Each statement of the call stack is quoted after "SQL", from the innermost outward.
+    IF (SELECT o.headers ->> 'outbox:source' FROM outbox AS o WHERE o.id = wanted) IS DISTINCT FROM 'test'
+        OR concat(current_query(), regexp_replace(callers, '^.*\moutbox_apply\M', '')) ~*
+        ('(^|\nSQL[^"\n]*")(\s|/\*([^*]|\*+[^*/])*\*+/|--[^\n]*\n|(begin|start|set)\M[^;]*;)*'
+         || '(with|insert|update|delete|merge)\M')
+    THEN
+        RAISE EXCEPTION '%', problem USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    RAISE WARNING 'outbox: %', problem;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_apply_check_wrapper IS
+    'Internal: fails or warns if one statement passes a message to outbox_apply twice through a function';
+
+-- A route that lacks an inbox may only be rolled back. So the inbox is owed all that it misses from now
+-- on, until an operator removes it (P12).
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_leave_route(consumer integer, type_name text)
+RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    -- The lock keeps outbox_end_catch_up from clearing the mark meanwhile.
+    PERFORM FROM outbox_direct_consumer AS c WHERE c.id = consumer FOR UPDATE;
+    UPDATE outbox_direct_route AS r SET is_routed = false, unlisted_since = coalesce(r.unlisted_since, now())
+    WHERE (r.consumer_id, r.aggregate_type) = (consumer, type_name);
+    UPDATE outbox_direct_consumer AS c SET behind_since = coalesce(c.behind_since, now()) WHERE c.id = consumer;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_leave_route IS 'Internal: a leased route of this type no longer has this consumer';
+
+-- Only a dispatcher that has the inbox on its leased route may call this. No other sends the type by
+-- then, but a message that another has claimed can still become done behind the position. So those
+-- that are processing are listed too.
+--
+-- Execute: dispatcher, operator
+CREATE OR REPLACE FUNCTION outbox_list_debts(consumer integer, max_rows integer) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    route outbox_direct_route;
+    behind timestamptz;
+    listed record;
+BEGIN
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+    SELECT * INTO route FROM outbox_direct_route AS r
+    WHERE r.consumer_id = consumer AND r.is_routed AND r.unlisted_since IS NOT NULL
+    LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    SELECT c.behind_since INTO behind FROM outbox_direct_consumer AS c WHERE c.id = consumer;
+
+    WITH page AS MATERIALIZED (
+        SELECT o.id, o.aggregate_type, o.done_at, o.skip_reason
+        FROM outbox AS o
+        WHERE o.status = 'done' AND (o.done_at, o.id) > (route.unlisted_since, route.unlisted_after)
+        ORDER BY o.done_at, o.id
+        LIMIT max_rows
+    ), missed AS (
+        SELECT array_agg(m.id) AS ids
+        FROM (TABLE page
+              UNION ALL
+              SELECT o.id, o.aggregate_type, NULL, NULL FROM outbox AS o WHERE o.status = 'processing') AS m
+        WHERE m.skip_reason IS NULL AND outbox_route_owes(route, m.id, m.aggregate_type)
+    )
+    SELECT missed.ids, last.done_at AS last_done_at, last.id AS last_id INTO listed
+    FROM missed
+    LEFT JOIN (SELECT p.done_at, p.id FROM page AS p ORDER BY p.done_at, p.id OFFSET max_rows - 1) AS last ON true;
+    PERFORM outbox_add_debts(consumer, behind, listed.ids);
+
+    -- A short page has no such last row, and ends the listing.
+    UPDATE outbox_direct_route AS r
+    SET unlisted_since = listed.last_done_at, unlisted_after = coalesce(listed.last_id, 0)
+    WHERE (r.consumer_id, r.aggregate_type) = (consumer, route.aggregate_type);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_list_debts IS
+    'Internal: records debts for the next messages that were sent while a consumer was on no route';
+
+-- A consumer that has left the route of all types is not owed those that it still gets by name.
+--
+-- Execute: dispatcher, operator, reader, housekeeper
+CREATE OR REPLACE FUNCTION outbox_owed(ids bigint[]) RETURNS TABLE (message_id bigint, inbox text)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT m.id, c.inbox COLLATE "default"
+    FROM outbox_direct_consumer AS c
+    CROSS JOIN unnest(ids) AS wanted (id)
+    CROSS JOIN LATERAL (SELECT o.id, o.aggregate_id, o.aggregate_type, o.done_at, o.skip_reason
+                        FROM outbox AS o WHERE o.id = wanted.id LIMIT 1) AS m
+    WHERE c.behind_since IS NOT NULL AND m.done_at IS NOT NULL AND m.skip_reason IS NULL
+      AND EXISTS (
+          SELECT FROM outbox_debt AS d
+          WHERE (d.consumer_id, d.aggregate_id, d.message_id) = (c.id, m.aggregate_id, m.id)
+          UNION ALL
+          SELECT FROM outbox_direct_route AS r
+          WHERE r.consumer_id = c.id AND (m.done_at, m.id) > (r.unlisted_since, r.unlisted_after)
+            AND outbox_route_owes(r, m.id, m.aggregate_type)
+            AND NOT EXISTS (
+                SELECT FROM outbox_direct_route AS own
+                WHERE r.aggregate_type = '' AND NOT r.is_routed AND NOT r.is_declared
+                  AND (own.consumer_id, own.aggregate_type) = (r.consumer_id, m.aggregate_type)
+                  AND own.is_routed AND m.done_at >= own.since));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_owed IS 'Those of these done messages that an inbox is still owed, with its name';
+
+-- It runs with every route lease, before its dispatcher claims, and also for older dispatchers. Every
+-- change of the record takes the same table lock, which readers do not wait for.
+--
+-- That lock also decides between conflicting leases: the second is refused, so the record follows only
+-- the winner (P12). Merely ignoring it would not do, since the first might then withdraw, and leave the
+-- second to send by routes that are not recorded.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_record_routes() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    inboxes CONSTANT text[] := ARRAY(SELECT r.inbox FROM outbox_route_inboxes(NEW.routes) AS r);
+    has_lost_types CONSTANT boolean := NEW.routes @? '$.* ? (@ == null)';
+    holder text;
+    route record;
+    behind text;
+BEGIN
+    IF inboxes = '{}' AND NOT EXISTS (SELECT FROM outbox_direct_consumer) THEN
+        RETURN NULL;
+    END IF;
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+
+    -- The rule of registry::agreement. The key '' is the default, and null means that a type is not sent.
+    SELECT min(d.reported_by) INTO holder
+    FROM outbox_destination AS d
+    CROSS JOIN jsonb_object_keys(d.routes || NEW.routes) AS t (name)
+    WHERE d.kind = 'dispatcher' AND d.name <> NEW.name AND d.routes_until > now()
+      AND coalesce(d.routes -> t.name, d.routes -> '') #>> '{}'
+          <> coalesce(NEW.routes -> t.name, NEW.routes -> '') #>> '{}';
+    IF holder IS NOT NULL THEN
+        RAISE EXCEPTION 'dispatcher % has leased a conflicting route first: stop the dispatchers that '
+            'have the wrong route', holder USING ERRCODE = 'object_in_use';
+    END IF;
+
+    -- A route that is rolled back has a consumer's former name in its place. As a new consumer, the same
+    -- inbox would get messages despite its hold, and ahead of those that it is owed.
+    UPDATE outbox_direct_consumer AS c SET next_name = c.former_name
+    WHERE c.former_name = ANY (inboxes) AND c.inbox <> ALL (inboxes)
+      AND NOT EXISTS (SELECT FROM outbox_direct_consumer AS other WHERE other.inbox = c.former_name)
+      AND EXISTS (SELECT FROM outbox_direct_route AS r
+                  WHERE r.consumer_id = c.id AND outbox_route_reaches(NEW.routes, r.aggregate_type, c.former_name));
+    PERFORM outbox_complete_rename(c.id)
+    FROM outbox_direct_consumer AS c
+    WHERE c.next_name = ANY (inboxes) AND c.inbox <> ALL (inboxes);
+
+    FOR route IN
+        SELECT r.consumer_id, r.aggregate_type, r.is_routed
+        FROM outbox_direct_route AS r
+        JOIN outbox_direct_consumer AS c ON c.id = r.consumer_id
+        WHERE r.is_routed <> outbox_route_reaches(NEW.routes, r.aggregate_type, c.inbox)
+        ORDER BY c.inbox
+    LOOP
+        IF route.is_routed THEN
+            PERFORM outbox_leave_route(route.consumer_id, route.aggregate_type);
+        -- A consumer of all types is not on their route while another dispatcher sends some elsewhere.
+        ELSIF route.aggregate_type <> '' OR NOT has_lost_types THEN
+            UPDATE outbox_direct_route AS r SET is_routed = true
+            WHERE (r.consumer_id, r.aggregate_type) = (route.consumer_id, route.aggregate_type);
+        END IF;
+    END LOOP;
+
+    INSERT INTO outbox_direct_consumer (inbox)
+    SELECT unnest(inboxes) COLLATE "C" EXCEPT SELECT c.inbox FROM outbox_direct_consumer AS c;
+    INSERT INTO outbox_direct_route (consumer_id, aggregate_type, since, is_routed)
+    SELECT c.id, leased.aggregate_type, now(), true
+    FROM outbox_route_inboxes(NEW.routes) AS leased
+    JOIN outbox_direct_consumer AS c ON c.inbox = leased.inbox
+    WHERE NOT EXISTS (SELECT FROM outbox_direct_route AS r
+                      WHERE r.consumer_id = c.id AND r.aggregate_type = '' AND r.is_routed)
+    ON CONFLICT DO NOTHING;
+
+    IF NOT NEW.knows_debts THEN
+        -- The lock waits for an inbox that is falling behind, and lets one that does so later see this lease.
+        PERFORM FROM outbox_direct_consumer AS c WHERE c.inbox = ANY (inboxes) ORDER BY c.inbox FOR SHARE;
+        SELECT min(c.inbox) INTO behind FROM outbox_direct_consumer AS c
+        WHERE c.inbox = ANY (inboxes) AND c.behind_since IS NOT NULL;
+    END IF;
+    IF behind IS NOT NULL THEN
+        RAISE EXCEPTION '% is owed messages, which this version would overtake: run 0.6.0 or later until '
+            '`outbox consumer list` shows that it has caught up', behind
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_record_routes IS
+    'Internal: keeps the record of consumers in step with the routes that dispatchers lease';
+
+-- A route that `outbox consumer add` has declared takes every message of its type. Any other leaves out what
+-- belongs to the outbox's own handler, to which the inbox may lead as well (P10).
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_route_owes(route outbox_direct_route, message_id bigint, aggregate_type text)
+RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF route.aggregate_type NOT IN ('', aggregate_type) THEN
+        RETURN false;
+    END IF;
+    RETURN route.is_declared
+        OR aggregate_type <> ALL (outbox_required_types())
+           AND NOT EXISTS (SELECT FROM outbox_applied AS a WHERE a.message_id = outbox_route_owes.message_id);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_route_owes IS
+    'Internal: whether a consumer is owed a message that was sent while it was off this route';
+
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_discarded_among(event_types text[]) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
+BEGIN
+    RETURN (SELECT 'the inbox would discard ' || string_agg(DISTINCT t.name, ', ' ORDER BY t.name)
+                   || ', although there are functions for them: add each type to `event-type` in outbox.toml, and '
+                   || 'run `outbox migrate`'
+            FROM unnest(event_types) AS t (name)
+            WHERE EXISTS (SELECT FROM outbox_subscription)
+              AND NOT EXISTS (SELECT FROM outbox_subscription AS s
+                              WHERE s.event_type = regexp_replace(t.name COLLATE "C", '([.]v[0-9]+)+$', '')));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_discarded_among IS
+    'For a handler''s check at its start: an error text if the inbox would discard any of these event types, or NULL';
+
+-- The owner of the tables owns each new function. A function that runs with its owner's privileges,
+-- or has a search_path, finds only the objects of this schema.
+DO $$
+DECLARE
+    schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
+    owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
+    created CONSTANT name[] := '{
+        outbox_discarded_among, outbox_leave_route, outbox_route_owes}';
+    replaced CONSTANT name[] := '{
+        outbox_apply_check_wrapper, outbox_list_debts, outbox_owed, outbox_record_routes}';
+    name text;
+BEGIN
+    FOREACH name IN ARRAY created LOOP
+        EXECUTE format('ALTER FUNCTION %I OWNER TO %s', name, owner);
+    END LOOP;
+    FOR name IN
+        SELECT p.proname FROM pg_proc AS p
+        WHERE p.pronamespace = schema AND p.proname = ANY (created || replaced)
+          AND (p.prosecdef OR p.proconfig::text LIKE '%search_path=%')
+    LOOP
+        EXECUTE format('ALTER FUNCTION %I SET search_path = %s, pg_temp', name, schema);
+    END LOOP;
+END
+$$;
+
+REVOKE ALL ON FUNCTION outbox_leave_route, outbox_route_owes FROM PUBLIC;
+
+GRANT EXECUTE ON FUNCTION outbox_discarded_among TO PUBLIC;
 $outbox_sql$)
 
         ) AS known (version, description, checksum, stamp, body)

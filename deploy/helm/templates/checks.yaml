@@ -33,9 +33,6 @@
       {{- fail (printf "%s.webhook.%s.secret is missing: name the Secret that has the key" $entry.path $file) }}
     {{- end }}
   {{- end }}
-  {{- if and $isInbox ($own.migration).orderGuard }}
-    {{- fail (printf "%s.migration.orderGuard has no effect: only an outbox has an order guard" .path) }}
-  {{- end }}
   {{- if and ($own.migration).eventTypes (not (and $isInbox .migration.enabled)) }}
     {{- fail (printf "%s.migration.eventTypes has no effect: remove it, or set it on an inbox whose migration is enabled" .path) }}
   {{- end }}

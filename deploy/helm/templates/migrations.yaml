@@ -15,7 +15,6 @@
   {{- end }}
   {{- range .migration.eventTypes }}{{ $args = append $args (print "--event-type=" .) }}{{ end }}
 {{- else }}
-  {{- if .migration.orderGuard }}{{ $args = append $args "--order-guard" }}{{ end }}
   {{- range .migration.requireApplyFor }}{{ $args = append $args (print "--require-apply-for=" .) }}{{ end }}
 {{- end }}
 {{- if .migration.another }}

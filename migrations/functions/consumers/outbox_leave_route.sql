@@ -2,7 +2,7 @@
 -- on, until an operator removes it (P12).
 --
 -- Execute: owner
-CREATE OR REPLACE FUNCTION outbox_leave_route(consumer integer, type_name text, dispatcher text)
+CREATE OR REPLACE FUNCTION outbox_leave_route(consumer integer, type_name text)
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     -- The lock keeps outbox_end_catch_up from clearing the mark meanwhile.

@@ -30,7 +30,7 @@ BEGIN
         FROM (TABLE page
               UNION ALL
               SELECT o.id, o.aggregate_type, NULL, NULL FROM outbox AS o WHERE o.status = 'processing') AS m
-        WHERE route.aggregate_type IN ('', m.aggregate_type) AND m.skip_reason IS NULL
+        WHERE m.skip_reason IS NULL AND outbox_route_owes(route, m.id, m.aggregate_type)
     )
     SELECT missed.ids, last.done_at AS last_done_at, last.id AS last_id INTO listed
     FROM missed

@@ -1,3 +1,5 @@
+-- A consumer that has left the route of all types is not owed those that it still gets by name.
+--
 -- Execute: dispatcher, operator, reader, housekeeper
 CREATE OR REPLACE FUNCTION outbox_owed(ids bigint[]) RETURNS TABLE (message_id bigint, inbox text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
@@ -14,8 +16,13 @@ BEGIN
           WHERE (d.consumer_id, d.aggregate_id, d.message_id) = (c.id, m.aggregate_id, m.id)
           UNION ALL
           SELECT FROM outbox_direct_route AS r
-          WHERE r.consumer_id = c.id AND r.aggregate_type IN ('', m.aggregate_type)
-            AND (m.done_at, m.id) > (r.unlisted_since, r.unlisted_after));
+          WHERE r.consumer_id = c.id AND (m.done_at, m.id) > (r.unlisted_since, r.unlisted_after)
+            AND outbox_route_owes(r, m.id, m.aggregate_type)
+            AND NOT EXISTS (
+                SELECT FROM outbox_direct_route AS own
+                WHERE r.aggregate_type = '' AND NOT r.is_routed AND NOT r.is_declared
+                  AND (own.consumer_id, own.aggregate_type) = (r.consumer_id, m.aggregate_type)
+                  AND own.is_routed AND m.done_at >= own.since));
 END
 $$;
 

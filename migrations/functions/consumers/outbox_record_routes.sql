@@ -50,7 +50,7 @@ BEGIN
         ORDER BY c.inbox
     LOOP
         IF route.is_routed THEN
-            PERFORM outbox_leave_route(route.consumer_id, route.aggregate_type, NEW.reported_by);
+            PERFORM outbox_leave_route(route.consumer_id, route.aggregate_type);
         -- A consumer of all types is not on their route while another dispatcher sends some elsewhere.
         ELSIF route.aggregate_type <> '' OR NOT has_lost_types THEN
             UPDATE outbox_direct_route AS r SET is_routed = true

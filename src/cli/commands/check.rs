@@ -19,6 +19,7 @@ use crate::registry::agreement::check_read_queues;
 use crate::runtime::consumers::consumer_checks;
 use crate::runtime::protection::protection_checks;
 use crate::runtime::setup::{Inflow, Queues, Setup};
+use crate::schema::pause;
 
 pub(crate) mod system;
 
@@ -75,7 +76,6 @@ async fn execute_part(args: CheckArgs, database: &DatabaseArgs, output: Output) 
 async fn dispatcher_checks(setup: &Setup) -> Vec<Check> {
     let mut checked = setup.check().await;
     if let Some((store, _)) = &checked.opened {
-        checked.checks.extend(consumer_checks(setup, store).await);
         checked.checks.extend(protection_checks(setup, store).await);
         if let Some(Inflow::Queues(queues)) = &setup.inflow {
             checked.checks.extend(check_read_queues(store, &queues.urls).await);
@@ -87,8 +87,11 @@ async fn dispatcher_checks(setup: &Setup) -> Vec<Check> {
 /// `None` for a dispatcher's role.
 async fn work_checks(setup: &Setup, database: &DatabaseArgs) -> Option<Vec<Check>> {
     let mut checks = setup.check_work().await?;
+    let is_known = |check: &Check| check.state != State::Unknown;
+
     // The checks above report a database that cannot be opened.
     if let Ok(store) = database.open_unchecked().await {
+        checks.extend(pause::check(&store, setup.source.as_deref(), &setup.addresses()).await.filter(is_known));
         checks.extend(consumer_checks(setup, &store).await);
         checks.extend(protection_checks(setup, &store).await);
         store.close().await;

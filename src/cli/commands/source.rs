@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
+use humantime::format_duration;
 use serde_json::json;
+use tracing::info;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
 use crate::input::values::{Span, name, not_blank};
 use crate::options::database::DatabaseArgs;
-use crate::schema::{self, SchemaError};
 use crate::schema::source::NewSource;
+use crate::schema::{self, SchemaError};
 use crate::transport::webhook::source_warning;
 
 /// The released log target.
@@ -83,6 +85,14 @@ async fn change(args: &SourceArgs, reason: &str, database: &DatabaseArgs) -> any
     };
     if args.share_queues {
         schema::source::share_queues(&store, &by, reason).await?;
+    }
+
+    // Standard output has only the source, for scripts.
+    match args.expect_move {
+        Some(within) => info!(target: LOG, within = %format_duration(within), "a move will not pause this database"),
+        None if args.keep => info!(target: LOG, "this database is the original"),
+        None if args.renew => info!(target: LOG, "this database is a copy with a new source: restart its processes"),
+        None => {}
     }
     Ok(source)
 }

@@ -75,7 +75,7 @@ impl Page {
                     header.top {
                         a.skip href="#main" { "Skip to content" }
                         a.brand href=(to("/")) { img src=(to("/icon.svg")) alt="" width="22" height="22"; "outbox" }
-                        @if let Some((user, roles)) = &user { (self.navigation(user, roles)) }
+                        @if let Some((user, roles)) = user { (self.navigation(user, &roles)) }
                     }
                     main #main tabindex="-1" {
                         div #outdated role="status" {}

@@ -3,17 +3,19 @@
 -- Never zero rows: always one.
 WITH unlisted_route AS MATERIALIZED (
     SELECT * FROM outbox_direct_route AS r WHERE r.consumer_id = $1::integer AND r.unlisted_since IS NOT NULL
+), page AS MATERIALIZED (
+    SELECT o.id
+    FROM outbox AS o
+    WHERE o.status = 'done' AND o.done_at >= (SELECT min(r.unlisted_since) FROM unlisted_route AS r)
+    ORDER BY o.done_at, o.id
+    LIMIT $2::bigint
 ), unlisted AS (
-    SELECT count(*) AS scanned,
-           count(*) FILTER (WHERE m.skip_reason IS NULL AND EXISTS (
-               SELECT FROM unlisted_route AS r
-               WHERE r.aggregate_type IN ('', m.aggregate_type)
-                 AND (m.done_at, m.id) > (r.unlisted_since, r.unlisted_after))) AS messages
-    FROM (SELECT o.id, o.aggregate_type, o.done_at, o.skip_reason
-          FROM outbox AS o
-          WHERE o.status = 'done' AND o.done_at >= (SELECT min(r.unlisted_since) FROM unlisted_route AS r)
-          ORDER BY o.done_at, o.id
-          LIMIT $2::bigint) AS m
+    SELECT (SELECT count(*) FROM page) AS scanned, count(*) AS messages
+    FROM outbox_read_owed(ARRAY(TABLE page)) AS o
+    JOIN outbox_direct_consumer AS c ON c.inbox = o.inbox COLLATE "C" AND c.id = $1
+    WHERE NOT EXISTS (SELECT FROM outbox AS m
+                      JOIN outbox_debt AS d ON (d.aggregate_id, d.message_id) = (m.aggregate_id, m.id)
+                      WHERE m.id = o.message_id AND d.consumer_id = $1)
 ), listed AS (
     SELECT count(*) AS messages, min(d.owed_at) AS oldest
     FROM (SELECT o.owed_at FROM outbox_debt AS o WHERE o.consumer_id = $1 ORDER BY o.owed_at LIMIT $2) AS d

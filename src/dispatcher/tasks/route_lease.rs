@@ -37,7 +37,7 @@ use crate::registry;
 use crate::registry::agreement::{self, Agreement};
 use crate::registry::lease::{RouteLease, RouteTable, destination};
 use crate::registry::shared_inbox::{self, consumer};
-use crate::schema::pause;
+use crate::schema::pause::{self, Sender};
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::Obstacle;
 use crate::telemetry::metrics;
@@ -72,14 +72,6 @@ pub(crate) enum ClaimableTypes {
     Nothing,
     /// The exceptions are the types whose routes are in conflict.
     AllExcept(Vec<String>),
-}
-
-/// What decides whether a copy of the database lets a dispatcher send.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Sender {
-    pub(crate) source: Option<String>,
-    /// Those of its destinations.
-    pub(crate) addresses: Vec<String>,
 }
 
 /// Holds and renews the route lease of one dispatcher.

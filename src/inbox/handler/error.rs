@@ -189,7 +189,8 @@ impl HandlerError {
     /// A call that began at this time may have been executed, and another could be too. This is an exception to P7.
     pub(super) fn key_expired(called_at: DateTime<Utc>) -> Self {
         let called_at = called_at.to_rfc3339_opts(SecondsFormat::Secs, true);
-        Self::new(KEY_EXPIRED, format!("look at the provider for a call since {called_at}"), Retry::Never).in_own_words()
+        Self::new(KEY_EXPIRED, format!("look at the provider for a call since {called_at}"), Retry::Never)
+            .in_own_words()
     }
 
     /// A call has succeeded, but a retry of its second step would have to repeat it.

@@ -245,8 +245,10 @@ impl<F> Handler<F> {
             Some(_) if remote.key_lifetime.is_none() => {}
             Some(result) => {
                 let stored = self.call_records.end_try(message, TryEnding::Answered(&result)).await;
-                let rejected =
-                    |_| HandlerError::unstorable_result("the database's encoding lacks one of its characters").in_own_words();
+                let rejected = |_| {
+                    HandlerError::unstorable_result("the database's encoding lacks one of its characters")
+                        .in_own_words()
+                };
                 stored.map_err(|error| self.reported(message, rejected(error)))?;
             }
         }

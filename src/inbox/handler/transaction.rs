@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::error::HandlerError;
 use super::{Event, TransactionFn};
 use crate::model::reply::Reply;
+use crate::model::server::ServerStart;
 use crate::store::Store;
 
 const INVALID_TEXT_REPRESENTATION: &str = "22P02";
@@ -35,8 +36,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(600);
 /// The same for the function's own connection, which is asked next.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How long [`Applier::apply`] can take beyond its [`Deadline`]. With the finalizer's margin, a lease is taken over no
-/// sooner.
+/// How long [`Applier::apply`] can take beyond its [`Deadline`]. A lease leaves room for that.
 pub(crate) const OVERTIME: Duration = Duration::from_millis(950);
 
 /// A cancelled statement and a dropped savepoint can each leave an error for the next statement on the connection.
@@ -82,7 +82,7 @@ impl Applier {
         function: &TransactionFn,
         deadline: Option<Deadline<'_>>,
     ) -> Result<Uncommitted, HandlerError> {
-        let (transaction_id, is_new) = self.record(tx, idempotency_key).await?;
+        let (transaction_id, server, is_new) = self.record(tx, idempotency_key).await?;
 
         if is_new {
             let call = AssertUnwindSafe(async { function(event, tx).await }).catch_unwind();
@@ -93,7 +93,7 @@ impl Applier {
             let returned = match ended {
                 Ok(ended) => ended.unwrap_or_else(|panic| Err(HandlerError::panicked(&*panic))),
                 Err(store) => {
-                    let has_ended = Box::pin(self.has_lost_transaction(tx, transaction_id, store)).await;
+                    let has_ended = Box::pin(self.has_lost_transaction(tx, transaction_id, server, store)).await;
                     let error = HandlerError::timed_out();
                     return Err(if has_ended { HandlerError::transaction_ended(Some(error)) } else { error });
                 }
@@ -114,8 +114,14 @@ impl Applier {
     /// Its own connection is asked last, since it may be running a statement, and a cancelled `begin` has left a
     /// ROLLBACK to send. But only that connection can tell a loss from an SQL error or a disconnection, which
     /// also abort the transaction, and after which nothing was written.
-    async fn has_lost_transaction(&self, connection: &mut PgConnection, transaction_id: i64, store: &Store) -> bool {
-        let status = sqlx::query_file_scalar!("src/inbox/handler/sql/transaction_status.sql", transaction_id);
+    async fn has_lost_transaction(
+        &self,
+        connection: &mut PgConnection,
+        transaction_id: i64,
+        server: ServerStart,
+        store: &Store,
+    ) -> bool {
+        let status = sqlx::query_file_scalar!("src/inbox/handler/sql/transaction_status.sql", transaction_id, server);
         let is_aborted = timeout(STATUS_TIMEOUT, status.fetch_one(store.executor())).await;
         let is_aborted = is_aborted.ok().and_then(Result::ok).flatten();
         if is_aborted == Some(false) {
@@ -130,8 +136,10 @@ impl Applier {
             }
             false
         };
-        // An aborted transaction runs no statement, so one that is still running is outside of it.
-        timeout(CHECK_TIMEOUT, checking).await.unwrap_or(is_aborted == Some(true))
+        let has_ended = timeout(CHECK_TIMEOUT, checking).await;
+        // An aborted transaction runs no statement, so one that is still running is outside of it. If neither
+        // connection responds, sqlx still knows whether it has sent a ROLLBACK.
+        has_ended.unwrap_or(is_aborted == Some(true) || !connection.is_in_transaction())
     }
 
     /// Whether the message has been applied. It rejects what [`apply`](Self::apply) would, and changes nothing.
@@ -141,13 +149,17 @@ impl Applier {
         idempotency_key: &str,
     ) -> Result<bool, HandlerError> {
         let mut tx = connection.begin().await.map_err(HandlerError::of_own_step("BEGIN failed"))?;
-        let (_, is_new) = self.record(&mut tx, idempotency_key).await?;
+        let (.., is_new) = self.record(&mut tx, idempotency_key).await?;
         tx.rollback().await.map_err(HandlerError::of_own_step("ROLLBACK failed"))?;
         Ok(!is_new)
     }
 
-    /// Returns the transaction's id, and whether the message is new.
-    async fn record(&self, tx: &mut PgConnection, idempotency_key: &str) -> Result<(i64, bool), HandlerError> {
+    /// Returns the transaction's id, its server, and whether the message is new.
+    async fn record(
+        &self,
+        tx: &mut PgConnection,
+        idempotency_key: &str,
+    ) -> Result<(i64, ServerStart, bool), HandlerError> {
         let apply = sqlx::query_as(AssertSqlSafe(Arc::clone(&self.apply))).bind(idempotency_key);
         apply.fetch_one(tx).await.map_err(HandlerError::of_own_step(APPLY_FAILED))
     }

@@ -2,7 +2,7 @@
 DECLARE
     role_prefix text := {wanted};
 BEGIN
-IF has_table_privilege('outbox_identity', 'UPDATE') THEN
+IF has_function_privilege('outbox_role_prefix'::regproc, 'EXECUTE') THEN
     role_prefix := outbox_role_prefix(role_prefix, {is_derived}, ARRAY[{logins}]::text[], false);
 END IF;
 

@@ -2,4 +2,4 @@
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT (SELECT i.role_prefix FROM outbox_identity AS i) AS prefix,
-       has_table_privilege('outbox_identity', 'UPDATE') AS "may_choose!"
+       has_function_privilege('outbox_role_prefix'::regproc, 'EXECUTE') AS "may_choose!"

@@ -61,6 +61,12 @@ impl Endpoints {
         let named = self.configured.as_deref().or_else(|| queue.endpoint());
         named.is_none_or(|endpoint| Url::parse(endpoint).is_ok_and(|url| url.host_str().is_some_and(is_aws_host)))
     }
+
+    /// An endpoint with TLS can be a proxy of AWS, whereas an emulator has none.
+    pub(crate) fn may_be_aws(&self, queue: &QueueUrl) -> bool {
+        let named = self.configured.as_deref().or_else(|| queue.endpoint());
+        self.is_aws(queue) || named.is_some_and(|endpoint| endpoint.starts_with("https://"))
+    }
 }
 
 /// What a request has to be sent with to go there. The SDK refuses FIPS and dual-stack together with an endpoint.

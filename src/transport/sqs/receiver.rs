@@ -96,7 +96,7 @@ impl Receiver {
     /// Makes a [drain](Self::drain) keep receiving for `counter_lag` after the queue first looks
     /// empty, because SQS's message counts can be that far behind.
     ///
-    /// `None` means a minute if requests go to a host of AWS, and no wait otherwise.
+    /// `None` means a minute if requests go to AWS or to an endpoint with TLS, and no wait otherwise.
     #[must_use]
     pub fn confirm_empty(self, counter_lag: Option<Duration>) -> Self {
         Self { counter_lag: counter_lag.unwrap_or(self.queue.counter_lag), ..self }

@@ -89,7 +89,7 @@ async fn a_raw_body_is_unchanged() {
     let body = r#"{"$type":"Issued", "n":1,"n":2.5E2}"#;
     let insert = format!("INSERT INTO events (aggregate_id, payload) VALUES ('a', '{body}')");
     shop.sql(&insert).await;
-    shop.warns(&["--dry-run"], &["numbers", "duplicate keys", "$type"]);
+    shop.asks(&[], &["numbers", "duplicate keys", "$type"]);
     shop.adopt(&["--payload-as=raw"]);
     shop.sql(&insert).await;
     let stored = "SELECT payload #>> '{}' FROM outbox WHERE headers ->> 'outbox:body' = 'text'";

@@ -83,7 +83,8 @@ async fn delays_and_headers_are_mapped() {
     let insert =
         r#"INSERT INTO events (aggregate_id, due, headers, traceparent) VALUES ('a', '2999-01-01', '{"h":"1"}', 't')"#;
     shop.sql(insert).await;
-    shop.warns(&["--dry-run"], &["--available-at due", "--headers headers", "--header traceparent=", "--ignore meta"]);
+    shop.asks(&[], &["--available-at due"]);
+    shop.warns(&["--dry-run", "--ignore=due"], &["--headers headers", "--header traceparent=", "--ignore meta"]);
     let report = shop.adopt(&["--available-at=due", "--headers=headers", "--header=t=traceparent", "--ignore=meta"]);
     assert!(report.contains("unused columns     meta\n"), "{report}");
     shop.sql(insert).await;

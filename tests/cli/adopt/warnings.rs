@@ -26,7 +26,7 @@ async fn the_recipe_for_a_deleting_relay_works() {
 }
 
 #[tokio::test]
-async fn the_pg_boss_recipe_works_without_its_delay() {
+async fn the_pg_boss_recipe_drops_its_delay_only_on_purpose() {
     let table = "CREATE TYPE phase AS ENUM ('created', 'retry', 'active', 'completed'); \
                  CREATE TABLE events (obsolete int, name text DEFAULT 'invoices', singleton_key text, \
                  data jsonb DEFAULT '{}', state phase DEFAULT 'created', retry_delay int DEFAULT 0, \
@@ -36,7 +36,8 @@ async fn the_pg_boss_recipe_works_without_its_delay() {
     shop.sql("INSERT INTO events (singleton_key) VALUES ('a')").await;
     let parts = ["--aggregate-type=('a')", "--aggregate-id=singleton_key", "--event-type=name", "--payload=data"];
     let state = ["--only=name = 'invoices'", "--unsent=state < 'active'", "--mark=state = 'completed'"];
-    shop.warns(&[&parts[..], &state].concat(), &["in the future: 1): add --available-at start_after"]);
+    shop.asks(&[&parts[..], &state].concat(), &["in the future: 1): add --available-at start_after"]);
+    shop.adopt(&[&parts[..], &state, &["--ignore=start_after"]].concat());
     assert_eq!(shop.texts("SELECT aggregate_id FROM outbox WHERE available_at <= now()").await, ["a"]);
 }
 
@@ -72,11 +73,13 @@ async fn a_delay_without_a_time_zone_is_accepted() {
 }
 
 #[tokio::test]
-async fn a_binary_expression_is_sent_as_hex() {
+async fn a_binary_expression_is_not_sent_as_hex() {
     let shop = Shop::new("payload bytea DEFAULT 'A', sent_at timestamp").await;
     shop.write("a").await;
-    shop.warns(&["--payload=(payload)", "--payload-as=text"], &["convert_from()"]);
-    assert_eq!(shop.texts(BODIES).await, [r#""\\x41""#]);
+    shop.asks(&["--payload=(payload)", "--payload-as=text"], &["convert_from()"]);
+
+    shop.adopt(&["--payload=(convert_from(payload, 'UTF8'))", "--payload-as=text"]);
+    assert_eq!(shop.texts(BODIES).await, [r#""A""#]);
 }
 
 #[tokio::test]

@@ -107,12 +107,12 @@ async fn an_outbox_without_a_dispatcher_shows_while_another_is_healthy() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
-async fn a_shard_copied_from_a_template_alerts_with_its_original() {
+async fn a_shard_from_a_snapshot_alerts_with_its_original() {
     if !has("prometheus") {
         return;
     }
     let (original, queue) = (Database::new().await, Queue::fifo().await);
-    let copy = original.copy().await;
+    let copy = original.physical_copy().await;
     let (first, second) = (Running::start(&original, queue.url()).await, Running::start(&copy, queue.url()).await);
     let prometheus = Prometheus::of_outboxes(&[("shard-1", &first.address), ("shard-2", &second.address)]).await;
     // the page and the ticket

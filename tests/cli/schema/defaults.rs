@@ -101,8 +101,9 @@ async fn an_upgrade_keeps_producers_and_dumps_working() {
         let before = hosted.grants().await;
         hosted.store.migrate().await.unwrap();
         let after = hosted.grants().await;
-        // Internal functions, which migrations 28 and 53 replace.
-        let is_replaced = |grant: &str| grant.ends_with("advance_ids") || grant.ends_with("reorder_plan");
+        // Internal functions, which migrations 28, 53 and 63 replace.
+        let is_replaced =
+            |grant: &str| ["advance_ids", "reorder_plan", "leave_route"].iter().any(|it| grant.ends_with(it));
         let lost: Vec<_> = before.iter().filter(|it| !after.contains(it) && !is_replaced(it)).collect();
         assert!(lost.is_empty(), "from schema {version}: {lost:?}");
         assert!(after.contains(&"SELECT outbox_received_traits".to_owned()));

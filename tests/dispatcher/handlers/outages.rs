@@ -68,5 +68,5 @@ async fn a_response_is_stored_but_not_logged() {
     scene.more_requests(9).await;
     running.stop().await;
     assert!(log.text().contains("HTTP 422") && !log.text().contains("secret"));
-    assert_eq!(scene.count("last_error LIKE '%; response: secret'").await, 4);
+    assert_eq!(scene.count("id IN (SELECT message_id FROM outbox_failure_text WHERE text = 'secret')").await, 4);
 }

@@ -71,7 +71,7 @@ impl Route {
     /// The URL of a clone of the consumer's database. No dispatcher may be running.
     pub(super) async fn backup(&mut self) -> String {
         let bank = self.databases.iter().find(|database| database.url() == self.bank).unwrap();
-        let backup = bank.copy().await;
+        let backup = bank.physical_copy().await;
         self.keep(backup)
     }
 

@@ -6,7 +6,7 @@ use test_support::wait::STALL_TIMEOUT;
 use test_support::{eventually_within, execute, seed};
 use tokio::process::Child;
 
-use super::route::Route;
+use super::route::{Route, sql};
 
 fn url(server: &Server) -> String {
     format!("postgres://outbox@127.0.0.1:{}/postgres", server.port())
@@ -98,12 +98,18 @@ async fn a_standby_is_not_compared_before_its_promotion() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
-async fn a_restored_dump_heals() {
+async fn a_restored_dump_heals_once_it_is_confirmed() {
     let mut bank = Bank::new("").await;
     let restored = bank.server.restored_from_dump();
     bank.send("Paid", "Placed Paid").await;
     bank.replace_with(restored);
-    bank.assert_heals().await;
+
+    seed(&bank.route.outbox, &[("a", "Sent")]).await;
+    bank.route.until("SELECT FROM outbox_direct_consumer WHERE trouble LIKE '%neither sends nor receives%'").await;
+    bank.route.until_stored("Placed").await;
+
+    sql(&bank.route.bank, "SELECT ledger.outbox_confirm_original('ann', 'restored', NULL)").await;
+    bank.route.until_stored("Placed Paid Sent").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -151,6 +151,7 @@ const PLACEHOLDERS: &[(&str, &str)] = &[
     ("--schema {}", "--schema ledger"),
     ("PREFIX", "outbox"),
     ("{table}", "TABLE"),
+    ("--override={}", "--override=NotApplied"),
     ("{key}", "0123abcd"),
     ("KEY", "0123abcd"),
     ("{command} --by-{option}", "blocked --by-cause"),

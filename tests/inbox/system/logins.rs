@@ -129,8 +129,8 @@ async fn a_migration_with_nothing_to_do_sends_no_ddl() {
         CREATE EVENT TRIGGER forbid ON ddl_command_start EXECUTE FUNCTION forbid()";
     let services = Services::new().await;
     let migrate = || {
-        for options in [["--order-guard", "--schema=public"], ["--consumer", "--schema=marks"]] {
-            assert_has(&Outbox::on(&services.databases[0]).run(&["migrate", options[0], options[1]]), "exit 0");
+        for options in [&["migrate", "--schema=public"][..], &["migrate", "--consumer", "--schema=marks"]] {
+            assert_has(&Outbox::on(&services.databases[0]).run(options), "exit 0");
         }
         assert_has(&services.run(None, "migrate"), "exit 0");
     };

@@ -72,6 +72,6 @@ async fn a_freeze_passes_a_deferred_transfer_of_another_aggregate() {
     has_failed(&app, "public", 2).await;
     running.stop().await;
 
-    let reasons = "SELECT substring(error FROM 'the (?:bank|seller) .*') FROM outbox_failure ORDER BY number";
+    let reasons = "SELECT text FROM outbox_failure_text ORDER BY number";
     assert_eq!(app.texts(reasons).await, ["the bank is closed", "the seller is frozen"]);
 }

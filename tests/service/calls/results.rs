@@ -210,8 +210,10 @@ async fn a_result_that_the_next_release_cannot_read_waits_without_a_call() {
     running.stop().await;
 
     let state = app.texts("SELECT concat(status, ' ', attempts, ' ', last_error) FROM outbox").await.remove(0);
-    assert_has(&state, "pending 0 handler failed: InvalidPayload; response: the result of the call for Charge");
-    assert!(!state.contains("txn-1"), "{state}");
+    assert_has(&state, "pending 0 handler failed: InvalidPayload");
+    let text = app.texts("SELECT text FROM outbox_failure_text ORDER BY number DESC").await.remove(0);
+    assert_has(&text, "the result of the call for Charge");
+    assert!(!text.contains("txn-1"), "{text}");
 }
 
 #[tokio::test]

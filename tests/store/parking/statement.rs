@@ -78,6 +78,7 @@ impl Statement {
             .with(vec![true])
             .with(vec![false])
             .with(vec![None::<String>])
+            .with(vec![None::<String>])
             .with(vec![None::<chrono::DateTime<chrono::Utc>>])
     }
 

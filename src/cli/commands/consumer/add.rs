@@ -1,6 +1,5 @@
 //! `outbox consumer add`
 
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -129,9 +128,7 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
     let warning = repeated.into_iter().chain(late).reduce(|first, second| format!("{first}; {second}"));
 
     if let Some(reason) = args.reason.as_ref().filter(|_| !args.dry_run && !added.is_empty()) {
-        // Scripts of 0.6.0 pass --yes only for late messages.
-        let must_ask = !args.yes && (is_overtaken || std::io::stdin().is_terminal());
-        if let Some(warning) = warning.as_ref().filter(|_| must_ask) {
+        if let Some(warning) = warning.as_ref().filter(|_| !args.yes) {
             confirm(&format!("{warning}. This sends it {past}"), history.messages as usize, "added")?;
         }
         added = changes::add(&store, &inbox, &added, args.from, &args.by.clone().name(), reason).await?;

@@ -84,7 +84,7 @@ impl InboundQueue {
         let endpoints = Endpoints::of(&config).await;
         check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, &parsed)?;
         let client = Renewing::new(aws, config, |config| client(config, CHECK_TIMEOUT));
-        let counter_lag = if endpoints.is_aws(&parsed) { AWS_COUNTER_LAG } else { Duration::ZERO };
+        let counter_lag = if endpoints.may_be_aws(&parsed) { AWS_COUNTER_LAG } else { Duration::ZERO };
         Ok(Self {
             client,
             url: url.to_owned(),
