@@ -117,11 +117,27 @@ func (in *Inbox[Tx]) Ignore(eventTypes ...string) {
 	}
 }
 
-// Check returns [ErrOutdatedSchema] unless the inbox is installed and recent enough. The first
-// request checks that too; call this to fail at startup. It logs a warning if this package has a
-// newer migration.
+// Check returns [ErrOutdatedSchema] unless the inbox is installed, is recent enough, and takes each
+// event type that has a function. Call it at startup, after [Handle]. It logs a warning if this
+// package has a newer migration.
 func (in *Inbox[Tx]) Check(ctx context.Context) error {
-	return in.schema.checkAtStartup(ctx, in.db.Query, handleVersion, in.log())
+	if err := in.schema.checkAtStartup(ctx, in.db.Query, handleVersion, in.log()); err != nil {
+		return err
+	}
+	return in.schema.checkEventTypes(ctx, in.db.Query, in.handledTypes())
+}
+
+// handledTypes leaves out the ignored ones, whose routes have no aggregate type.
+func (in *Inbox[Tx]) handledTypes() []string {
+	in.mutex.RLock()
+	defer in.mutex.RUnlock()
+	var types []string
+	for r := range in.functions {
+		if r.aggregateType != "" {
+			types = append(types, r.eventType)
+		}
+	}
+	return types
 }
 
 func (in *Inbox[Tx]) register(r route, f function[Tx]) {

@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -25,6 +26,7 @@ const (
 	binaryVersion  = 37
 	receiveVersion = 41
 	skipVersion    = 43
+	typesVersion   = 63
 )
 
 // versionFor raises the version of a use to what its messages need.
@@ -46,6 +48,9 @@ JOIN pg_namespace AS n ON n.oid = c.relnamespace
 JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = 'version'
 LEFT JOIN pg_attrdef AS d ON (d.adrelid, d.adnum) = (a.attrelid, a.attnum)
 WHERE n.nspname = $1::text AND c.relname = 'outbox_migrations'`
+
+const discardedSQL = `
+SELECT coalesce(%s.outbox_discarded_among(ARRAY(SELECT jsonb_array_elements_text($1::text::jsonb))), '')`
 
 // schema is where an outbox or an inbox is installed.
 type schema struct {
@@ -95,6 +100,25 @@ func (s *schema) checkAtStartup(ctx context.Context, query driver.Query, needed 
 	}
 	if version := s.version.Load(); version < int64(newestVersion) {
 		log.WarnContext(ctx, "outbox: this package has a newer migration: "+s.remedy(), "schema", s.name, "version", version)
+	}
+	return nil
+}
+
+// checkEventTypes fails if the inbox would discard an event type that has a function.
+func (s *schema) checkEventTypes(ctx context.Context, query driver.Query, handled []string) error {
+	if s.version.Load() < typesVersion || len(handled) == 0 {
+		return nil
+	}
+	list, err := json.Marshal(handled)
+	if err != nil {
+		return err
+	}
+	rows, err := query(ctx, s.qualify(discardedSQL), string(list))
+	if err != nil {
+		return fmt.Errorf("outbox: read the event types of schema %q: %w", s.name, err)
+	}
+	if problem := rows[0][0]; problem != "" {
+		return fmt.Errorf("%w: %s", ErrOutdatedSchema, problem)
 	}
 	return nil
 }

@@ -140,3 +140,20 @@ func TestInboxNeedsOnlyWhatItUses(t *testing.T) {
 	must(t, deliver(paid.Message(newID(), payment{1})))
 	fails(t, deliver(scanned.Message(newID(), nil)), outbox.ErrOutdatedSchema, "needs 37")
 }
+
+func TestCheckFailsIfTheInboxWouldDiscardAHandledType(t *testing.T) {
+	pool := emptyDatabase(t)
+	install(t, pool, outbox.InboxSQLAt, hook.NewestVersion)
+	inbox := newInbox(t, outboxpgx.New(pool), outbox.InboxConfig{}, func(context.Context, paidEvent, pgx.Tx) error { return nil })
+	inbox.Ignore("Viewed")
+	list := func(eventType string) {
+		_, err := pool.Exec(t.Context(), "INSERT INTO inbox.outbox_subscription VALUES ($1)", eventType)
+		must(t, err)
+	}
+
+	list("Refunded")
+	fails(t, inbox.Check(t.Context()), outbox.ErrOutdatedSchema, "would discard Paid,")
+
+	list("Paid")
+	must(t, inbox.Check(t.Context()))
+}

@@ -41,6 +41,18 @@ def test_alembic_prints_the_sql_unchanged():
     assert output.getvalue().strip() == outbox_sql().strip()
 
 
+def test_the_startup_check_fails_if_the_inbox_would_discard_a_handled_type(tx):
+    tx.execute("INSERT INTO inbox.outbox_subscription VALUES ('Paid')")
+    inbox = Inbox(lambda: nullcontext(tx), secrets=SECRET)
+    inbox.on(PAID)(lambda event, tx: None)
+    inbox.ignore("Viewed")
+    inbox.check()
+
+    inbox.on(SCANNED)(lambda event, tx: None)
+    with pytest.raises(OutdatedSchemaError, match=f"would discard {SCANNED.name},"):
+        inbox.check()
+
+
 def test_a_migration_can_be_repeated(tx):
     message_id = Outbox().enqueue(tx, MESSAGE)
     tx.execute(outbox_sql())

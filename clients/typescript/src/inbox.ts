@@ -59,6 +59,8 @@ export class Inbox<Tx> {
     readonly #batching: boolean;
     readonly #onError: (error: unknown) => void;
     readonly #handlers = new Map<string, (envelope: Envelope, tx: Tx) => Promise<void>>();
+    /** The event types that have a handler, and are not just ignored. */
+    readonly #handledTypes = new Set<string>();
     readonly #replaced = new Set<string>();
 
     constructor(adapter: Adapter<Tx>, options: InboxOptions) {
@@ -80,6 +82,7 @@ export class Inbox<Tx> {
      */
     on<Input, Payload>(event: EventDefinition<Input, Payload>, handler: Handler<NoInfer<Payload>, Tx>): this {
         if (typeof handler !== "function") throw new TypeError(`the handler of ${event.type} must be a function`);
+        this.#handledTypes.add(event.type);
         return this.#register(event, async (envelope, tx) => {
             const running = handler((await toEvent(envelope, event)) as ReceivedEvent<Payload>, tx);
             if (typeof running?.then !== "function") {
@@ -108,12 +111,15 @@ export class Inbox<Tx> {
     }
 
     /**
-     * Call it at startup, to find a missing migration before the first event does.
+     * Call it at startup, after {@link on}. It finds a missing migration before the first event does.
      *
-     * @throws {@link OutdatedSchemaError}, which names the migration to add.
+     * @throws {@link OutdatedSchemaError}, which names the migration to add, or the handled event types that the
+     * inbox would discard.
      */
     async checkSchema(): Promise<void> {
-        await this.schema.check(new Session(this.adapter, undefined), NEEDED_VERSION.handle);
+        const session = new Session(this.adapter, undefined);
+        await this.schema.check(session, NEEDED_VERSION.handle);
+        await this.schema.checkEventTypes(session, [...this.#handledTypes]);
     }
 
     /**

@@ -11,6 +11,7 @@ export const NEEDED_VERSION = {
     binary: 37,
     receive: 41,
     receiveOrSkip: 43,
+    checkEventTypes: 63,
 } as const;
 
 export function versionFor(
@@ -76,5 +77,15 @@ export class Schema {
             );
         }
         this.#knownVersion = Number(row[0]);
+    }
+
+    /** Throws if the inbox would discard an event type that has a handler. */
+    async checkEventTypes<Tx>(session: Session<Tx>, handled: readonly string[]): Promise<void> {
+        if (!this.isKnownToHave(NEEDED_VERSION.checkEventTypes)) return;
+        const [problem] = await session.row<[string]>(
+            `SELECT ${this.identifier}.outbox_discarded_among(ARRAY(SELECT jsonb_array_elements_text($1::text::jsonb)))`,
+            JSON.stringify(handled),
+        );
+        if (problem) throw new OutdatedSchemaError(problem);
     }
 }

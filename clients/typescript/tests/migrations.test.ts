@@ -119,6 +119,16 @@ test("the startup check names a migration that satisfies it", async () => {
     await assert.doesNotReject(inbox.checkSchema());
 });
 
+test("the startup check fails if the inbox would discard a handled type", async () => {
+    await pool.query(inboxSql("inbox", { version }));
+    await pool.query("INSERT INTO inbox.outbox_subscription VALUES ($1)", [Paid.type]);
+    const inbox = new Inbox(pgAdapter(pool), { secrets }).on(Paid, async () => {}).ignore("Viewed");
+    await assert.doesNotReject(inbox.checkSchema());
+
+    inbox.on(Scanned, async () => {});
+    await assert.rejects(inbox.checkSchema(), new RegExp(`OutdatedSchemaError: .* would discard ${Scanned.type},`));
+});
+
 test("version 19 takes all but binary bodies", async () => {
     await pool.query(lowered(outboxSql(), 19));
     const outbox = new Outbox(pgAdapter(pool));

@@ -96,8 +96,10 @@ class BaseInbox(ABC, Generic[Tx, Result]):
         return driver_for(tx, is_async=self._is_async, remedy=f"use {'Inbox' if self._is_async else 'AsyncInbox'}")
 
     async def _check(self) -> None:
+        handled = [name for (name, _), function in self._routes.items() if function]
         async with self._connection() as tx:
             await self._schema.check_at_startup(self._driver(tx), HANDLE)
+            await self._schema.check_event_types(self._driver(tx), handled)
 
     async def _receive(self, event: ExternalEvent, is_handled: bool | None = None) -> bool:
         async with self._connection() as tx:
@@ -205,7 +207,7 @@ class Inbox(BaseInbox[Tx, None]):
         """The ASGI application. It runs each request in a thread of the loop's default executor."""
 
     def check(self) -> None:
-        """For startup: raises `OutdatedSchemaError` if no event could be handled, and logs a missing migration."""
+        """For startup: raises `OutdatedSchemaError` if a function could get no event, and logs a missing migration."""
         _sync.run(self._check())
 
     def receive(
@@ -271,7 +273,7 @@ class AsyncInbox(BaseInbox[Tx, Awaitable[None]]):
         """The ASGI application."""
 
     async def check(self) -> None:
-        """For startup: raises `OutdatedSchemaError` if no event could be handled, and logs a missing migration."""
+        """For startup: raises `OutdatedSchemaError` if a function could get no event, and logs a missing migration."""
         await self._check()
 
     async def receive(

@@ -1,5 +1,6 @@
 """The schema's name in SQL, its migration, and the check of its version."""
 
+import json
 import logging
 import re
 from collections.abc import Iterable, Iterator
@@ -16,7 +17,7 @@ FIRST_VERSION = 37
 """The oldest version that a migration can install, and the one that it installs if it names none."""
 
 # The oldest version that has what each use needs.
-ENQUEUE, HANDLE, DELIVER, BINARY, RECEIVE, RECEIVE_OR_SKIP = 19, 30, 36, 37, 41, 43
+ENQUEUE, HANDLE, DELIVER, BINARY, RECEIVE, RECEIVE_OR_SKIP, CHECK_EVENT_TYPES = 19, 30, 36, 37, 41, 43, 63
 
 _LAST_VERSION = re.compile(r"(?<=last_version CONSTANT integer := )\d+")
 _TITLE = re.compile(r"^-- ordered_outbox: (outbox|inbox) (\d+) in (.+)$", re.MULTILINE)
@@ -33,6 +34,10 @@ JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = 'version'
 LEFT JOIN pg_attrdef AS d ON (d.adrelid, d.adnum) = (a.attrelid, a.attnum)
 WHERE n.nspname = CAST($1 AS text) AND c.relname = 'outbox_migrations'
 """
+
+_DISCARDED = (
+    "SELECT {}.outbox_discarded_among(ARRAY(SELECT jsonb_array_elements_text(CAST(CAST($1 AS text) AS jsonb))))"
+)
 
 
 def outbox_sql(schema: str = "public", *, version: int = FIRST_VERSION) -> str:
@@ -128,6 +133,15 @@ class Schema:
             log.warning(
                 "schema %r has version %d, which is not the newest: %s", self._name, self._version, self._remedy()
             )
+
+    async def check_event_types(self, driver: Driver, handled: list[str]) -> None:
+        """Raises if the inbox would discard an event type that has a function."""
+        if self._version < CHECK_EVENT_TYPES:
+            return
+        async with driver.transaction():
+            [(problem,)] = await driver.fetch(_DISCARDED.format(self.identifier), json.dumps(handled))
+        if problem:
+            raise OutdatedSchemaError(problem)
 
     def _remedy(self) -> str:
         kind = "outbox" if self._has_outbox else self._kind

@@ -15,12 +15,12 @@ class Shop {
 
     @Bean
     FlywayMigration outboxMigration() {
-        return FlywayMigration.outbox("2", "public", 54);
+        return FlywayMigration.outbox("2", "public", 63);
     }
 
     @Bean
     FlywayMigration inboxMigration() {
-        return FlywayMigration.inbox("3", "inbox", 54);
+        return FlywayMigration.inbox("3", "inbox", 63);
     }
 
     @Bean

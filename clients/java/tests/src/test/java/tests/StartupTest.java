@@ -12,6 +12,7 @@ import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -96,6 +97,20 @@ class StartupTest extends Fixture {
     @Test
     void aCurrentSchemaLogsNothing() throws Exception {
         assertThat(logsOf(producer.withBean(Shop.class))).isEmpty();
+    }
+
+    @Test
+    void aHandlerWhoseEventsWouldBeDiscardedStopsTheStart() {
+        var owner = new JdbcTemplate(Database.POOL);
+        owner.execute(Migrations.inboxSql("listing", Database.NEWEST));
+        owner.execute("INSERT INTO listing.outbox_subscription VALUES ('Refunded')");
+        String[] properties = {"ordered-outbox.inbox.schema=listing", "ordered-outbox.inbox.secrets=" + SECRET};
+
+        consumer.withPropertyValues(properties)
+                .run(context -> assertThat(context).hasNotFailed());
+        assertRefuses(
+                producer.withPropertyValues(properties).withBean(Handler.class, () -> Handler.of(PAID, Fixture::book)),
+                "would discard Paid,");
     }
 
     @Test

@@ -128,9 +128,17 @@ public final class Inbox {
      * warning if the schema suffices, but this package has a newer one.
      *
      * @throws OutdatedSchemaException if the schema needs a migration, which the message names
+     * @throws UnlistedEventTypeException if the inbox would discard an event type that has a handler
      */
     public void checkSchema(Connection connection) throws SQLException {
         schema.check(connection, Schema.HANDLE);
+
+        // The route of an ignored type has no aggregate type.
+        List<String> handled = handlers.keySet().stream()
+                .filter(route -> route.aggregateType() != null)
+                .map(Handler.Route::eventType)
+                .toList();
+        schema.checkEventTypes(connection, handled);
     }
 
     Delivery accept(String body, UnaryOperator<String> header) {

@@ -4,6 +4,7 @@ import java.lang.System.Logger.Level;
 import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.List;
 import tools.jackson.databind.json.JsonMapper;
 
 /** The PostgreSQL schema of an outbox or an inbox. */
@@ -15,6 +16,7 @@ final class Schema {
     static final int BINARY = 37;
     static final int RECEIVE = 41;
     static final int RECEIVE_OR_SKIP = 43;
+    static final int CHECK_EVENT_TYPES = 63;
 
     // The catalog works for every role, and after a schema-only dump.
     private static final String VERSION = """
@@ -83,6 +85,20 @@ final class Schema {
                     Level.WARNING,
                     "the schema " + identifier() + " has version " + knownVersion
                             + ", and this package has a newer one: " + remedy());
+        }
+    }
+
+    /** Throws if the inbox would discard an event type that has a handler. */
+    void checkEventTypes(Connection connection, List<String> handled) throws SQLException {
+        if (knownVersion < CHECK_EVENT_TYPES) {
+            return;
+        }
+        String problem = Sql.value(
+                connection,
+                "SELECT " + identifier() + ".outbox_discarded_among(?)",
+                connection.createArrayOf("text", handled.toArray()));
+        if (problem != null) {
+            throw new UnlistedEventTypeException(problem);
         }
     }
 

@@ -3,6 +3,7 @@ package io.github.orderedoutbox.spring;
 import io.github.orderedoutbox.Inbox;
 import io.github.orderedoutbox.Outbox;
 import io.github.orderedoutbox.OutdatedSchemaException;
+import io.github.orderedoutbox.UnlistedEventTypeException;
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -10,7 +11,10 @@ import javax.sql.DataSource;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 
-/** Reports a missing migration at startup, after Flyway. It only logs, since the schema may be installed later. */
+/**
+ * Checks the schemas at startup, after Flyway. A missing migration is only logged, since it may run later. A handler
+ * whose events would be discarded stops the start.
+ */
 record SchemaCheck(ConfigurableListableBeanFactory beans, DataSource dataSource, Outbox outbox)
         implements SmartInitializingSingleton {
     private static final System.Logger LOG = System.getLogger(SchemaCheck.class.getName());
@@ -33,6 +37,8 @@ record SchemaCheck(ConfigurableListableBeanFactory beans, DataSource dataSource,
     private void report(Check check) {
         try (Connection connection = dataSource.getConnection()) {
             check.run(connection);
+        } catch (UnlistedEventTypeException error) {
+            throw error;
         } catch (OutdatedSchemaException error) {
             LOG.log(Level.ERROR, error.getMessage());
         } catch (SQLException | RuntimeException error) {
