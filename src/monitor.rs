@@ -27,9 +27,6 @@ use crate::telemetry::health::Health;
 
 pub(crate) mod listen;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::telemetry::http";
-
 /// Most connections at a time; others wait in the backlog of the socket.
 const MAX_CONNECTIONS: usize = 16;
 /// How long a client may take to send its request headers.
@@ -144,7 +141,7 @@ impl Monitor {
                     });
                 }
                 Err(error) => {
-                    tracing::debug!(target: LOG, %error, "a connection could not be accepted");
+                    tracing::debug!(%error, "a connection could not be accepted");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }

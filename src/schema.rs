@@ -69,9 +69,6 @@ pub use roles::{InvalidRolePrefix, RolePrefix, RolesError, grant_roles};
 #[doc(hidden)]
 pub use script::Script;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::migrate";
-
 /// Lowest and highest PostgreSQL major version this is tested on.
 pub const POSTGRES_VERSIONS: std::ops::RangeInclusive<i32> = 15..=19;
 
@@ -208,7 +205,7 @@ pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
         let error = describe_migration(&error);
         let hint = "see pg_stat_activity for the oldest xact_start";
         repeated!(
-            target: LOG, LOCKED_OUT, warn, %error, hint,
+            LOCKED_OUT, warn, %error, hint,
             "blocked by a long transaction or another migration; retrying"
         );
         tokio::time::sleep(LET_PASS).await;

@@ -12,9 +12,6 @@ use super::{AdoptError, Adoption, LAST_ROWS, Mark, Trial, failed, rejected};
 use crate::schema::{LET_PASS, LOCKED_OUT, is_lock_conflict, limited};
 use crate::telemetry::repeated::repeated;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::migrate::adopt::copy";
-
 /// How often a step is repeated whose rows somebody else has changed.
 const TRIES: usize = 10;
 
@@ -38,7 +35,7 @@ pub(super) async fn let_pass(error: AdoptError) -> Result<(), AdoptError> {
     }
     let hint = "see pg_stat_activity for the oldest xact_start";
     repeated!(
-        target: LOG, LOCKED_OUT, warn, %error, hint,
+        LOCKED_OUT, warn, %error, hint,
         "blocked by a long transaction or another migration; retrying"
     );
     tokio::time::sleep(LET_PASS).await;

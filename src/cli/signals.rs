@@ -13,9 +13,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-/// The released log target.
-const LOG: &str = "outbox::signals";
-
 /// Whether a [`stop_token`] handles signals.
 static IS_GRACEFUL: AtomicBool = AtomicBool::new(false);
 
@@ -33,14 +30,14 @@ pub(crate) fn stop_token() -> anyhow::Result<CancellationToken> {
     tokio::spawn(async move {
         let name = signals.next().await;
         info!(
-            target: LOG, signal = name,
+            signal = name,
             "stopping: finishing in-flight requests and releasing other messages; a second signal exits immediately"
         );
         token.cancel();
         // The handler stays installed, so a further SIGHUP does nothing.
         signals.hangup = None;
         let name = signals.next().await;
-        warn!(target: LOG, signal = name, "exiting immediately: leases will expire");
+        warn!(signal = name, "exiting immediately: leases will expire");
         std::process::exit(1);
     });
     Ok(stop)

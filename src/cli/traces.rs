@@ -6,9 +6,6 @@ use opentelemetry_otlp::{OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_TRACES_
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 
-/// The released log target.
-const LOG: &str = "outbox::traces";
-
 /// Maximum wait at exit for an unresponsive collector.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -30,7 +27,7 @@ pub(crate) fn export() -> Option<Exporting> {
         .with_http()
         .build()
         .inspect_err(|error| {
-            tracing::warn!(target: LOG, %error, "spans cannot be exported: check the OTEL_EXPORTER_OTLP_* variables");
+            tracing::warn!(%error, "spans cannot be exported: check the OTEL_EXPORTER_OTLP_* variables");
         })
         .ok()?;
     let mut resource = Resource::builder();
@@ -45,7 +42,7 @@ pub(crate) fn export() -> Option<Exporting> {
 impl Drop for Exporting {
     fn drop(&mut self) {
         if let Err(error) = self.0.shutdown_with_timeout(SHUTDOWN_TIMEOUT) {
-            tracing::warn!(target: LOG, %error, "the last spans were not exported");
+            tracing::warn!(%error, "the last spans were not exported");
         }
     }
 }

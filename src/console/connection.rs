@@ -37,9 +37,6 @@ use crate::transport::Transports;
 use crate::transport::inbox::InboxName;
 use crate::{inbox, inspect, operator, registry, resend, schema, without_inbox};
 
-/// The released log target.
-const LOG: &str = "outbox::commands::console::connection";
-
 /// Requests queue for these, so tabs cannot add load beyond them.
 const POOL_SIZE: u32 = 4;
 /// How long a page's statement waits for the database's shared connection, before it uses that pool.
@@ -152,9 +149,9 @@ impl Connection {
             let was_down = matches!(self.state.send_replace(Some(probed.clone())), Some(Err(_)));
             match probed {
                 Err(error) if !was_down => {
-                    warn!(target: LOG, name = self.name, error, "the console cannot use a database");
+                    warn!(name = self.name, error, "the console cannot use a database");
                 }
-                Ok(_) if was_down => info!(target: LOG, name = self.name, "the console has reconnected"),
+                Ok(_) if was_down => info!(name = self.name, "the console has reconnected"),
                 _ => {}
             }
             sleep(PROBE_INTERVAL).await;

@@ -20,9 +20,6 @@ pub(super) mod resend;
 
 pub(super) use job::{Job, JobState, Phase, Request};
 
-/// The released log target.
-const LOG: &str = "outbox::commands::console::jobs";
-
 const MAX_KEPT: usize = 100;
 /// Each holds its selection in memory.
 const MAX_UNFINISHED: usize = 10;
@@ -66,7 +63,7 @@ impl Jobs {
                 .finish(work.await.unwrap_or_else(|_| Err("it failed unexpectedly: see the console's log".to_owned())));
             let (JobState { phase, done, total, .. }, Request { live, by, .. }) = (ended.state(), &ended.request);
             live.changed();
-            info!(target: LOG, name = live.name, by, result = phase.label(), done, total, "a console action has ended");
+            info!(name = live.name, by, result = phase.label(), done, total, "a console action has ended");
         });
 
         Ok(job)

@@ -36,9 +36,6 @@ mod pace;
 pub(crate) mod policy;
 pub(crate) mod retries;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::dispatcher::destinations";
-
 /// Messages claimed as candidates for a probe: enough for a choice.
 pub(super) const PROBE_ROWS: u32 = 10;
 
@@ -557,12 +554,12 @@ impl PublishTarget {
         // These two are how the limit finds a healthy handler's capacity.
         if matches!(cause, DecreaseCause::Latency | DecreaseCause::Throttled) {
             repeated!(
-                target: LOG, self.decreased, info, %destination, limit, cause = cause.explanation(),
+                self.decreased, info, %destination, limit, cause = cause.explanation(),
                 "the handler gets fewer requests at once"
             );
         } else {
             repeated!(
-                target: LOG, self.overloaded, warn, %destination, limit, cause = cause.explanation(),
+                self.overloaded, warn, %destination, limit, cause = cause.explanation(),
                 "the handler is overloaded, and gets fewer requests at once"
             );
         }
@@ -652,7 +649,7 @@ impl PublishTarget {
             let since_seconds = (now - down_since).as_secs();
             self.outages.end(HoldKind::Queue, destination.label());
             tracing::info!(
-                target: LOG, %destination, since_seconds,
+                %destination, since_seconds,
                 "destination available again; circuit breaker closed"
             );
         }
@@ -679,7 +676,6 @@ impl PublishTarget {
         });
         match (transition, paused) {
             (Some(BreakerTransition::Opened), Paused::Everything) => tracing::warn!(
-                target: LOG,
                 %destination,
                 trouble = trouble.as_str(),
                 error,
@@ -687,7 +683,6 @@ impl PublishTarget {
                  failures do not count as attempts"
             ),
             (Some(BreakerTransition::Opened), Paused::Retries) => tracing::warn!(
-                target: LOG,
                 %destination,
                 trouble = trouble.as_str(),
                 error,
@@ -695,7 +690,6 @@ impl PublishTarget {
                  paused, and failures do not count as attempts"
             ),
             (Some(BreakerTransition::StaysOpen), _) => tracing::warn!(
-                target: LOG,
                 %destination,
                 trouble = trouble.as_str(),
                 error,

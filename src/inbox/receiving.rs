@@ -13,10 +13,6 @@ use crate::telemetry::health::{Obstacle, Pulse};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
-/// The released log targets.
-const LOG: &str = "ordered_outbox::receiver::pause";
-const LOG_GATED: &str = "ordered_outbox::receiver::pipeline";
-
 /// How long a queue hides a received message by default.
 pub(crate) const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -84,7 +80,7 @@ impl Pause {
         if self.failing.replace((step, retries)).is_none() {
             metrics::receivers_paused().increment(1);
         }
-        repeated!(target: LOG, self.logged, warn, step, error = error.text, "receiving is paused; retrying");
+        repeated!(self.logged, warn, step, error = error.text, "receiving is paused; retrying");
         Ok(retries)
     }
 
@@ -98,7 +94,7 @@ impl Pause {
             metrics::receivers_paused().decrement(1);
             self.pulse.report(None);
             if retries > 0 {
-                tracing::info!(target: LOG, step, "receiving has resumed");
+                tracing::info!(step, "receiving has resumed");
             }
         }
     }
@@ -123,7 +119,7 @@ pub(crate) fn committed(store: &Store, total: &mut Received, Received { stored, 
     total.gated += gated;
     metrics::received(stored, duplicates, gated);
     if gated > 0 {
-        repeated!(target: LOG_GATED, GATED, error, messages = gated, "received messages were stored as gates");
+        repeated!(GATED, error, messages = gated, "received messages were stored as gates");
     }
 }
 

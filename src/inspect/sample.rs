@@ -7,9 +7,6 @@ use chrono::{DateTime, Utc};
 use crate::store::executor::To;
 use crate::store::{Store, StoreError, failed};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::store::maintenance::sample";
-
 /// How long taking a sample may keep the database busy. And each of its parts has to walk an index from one end: while
 /// statistics are old, PostgreSQL expects so few rows that it would collect and sort all of them.
 pub(crate) const SETTINGS: &str = "SET LOCAL statement_timeout = '2s'; SET LOCAL enable_bitmapscan = off";
@@ -137,7 +134,7 @@ async fn take_sample(store: &Store, interval: Duration, blocked_without_gate: i6
         let recorded = record.execute(store.through(To::OwnTransaction(store, Some(SETTINGS)))).await;
         // Alerts depend on the sample, and only plots on the ring.
         if let Err(error) = recorded.map_err(failed("record the sample")) {
-            tracing::warn!(target: LOG, %error, "the sample is missing from the console's plots");
+            tracing::warn!(%error, "the sample is missing from the console's plots");
         }
     }
     Ok(())

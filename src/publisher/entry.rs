@@ -9,9 +9,6 @@ use crate::message::{LINK_HEADER, MOVED_TO_HEADER, Message};
 use crate::validation::preflight::{self, CREATED_AT, DROPPED_FOR_ROOM, Unsendable};
 use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_ATTRIBUTES, OUTBOX_ID, is_trace_header};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::publisher::aws::entry";
-
 /// The attribute by which a message names its predecessor.
 const LINK: &str = "outbox-link";
 
@@ -138,7 +135,7 @@ fn fitted(message: &Message, limit: usize) -> Cow<'_, Message> {
         && preflight::size(&message) > limit
         && message.headers().is_ok_and(is_marked)
     {
-        warn!(target: LOG, id = message.id, "no room for the attribute outbox-moved-to");
+        warn!(id = message.id, "no room for the attribute outbox-moved-to");
         message.to_mut().set_header(MOVED_TO_HEADER, None);
     }
     message

@@ -16,10 +16,6 @@ use crate::display::suggestion::completed;
 use crate::model::check::{Check, State};
 use crate::transport::routing::Route;
 
-/// The released log targets.
-pub(crate) const LOG: &str = "outbox::run";
-pub(crate) const SERVICE_LOG: &str = "ordered_outbox::service::pipeline";
-
 /// How to deploy the first `handle_own` of a service that sends all types to one destination.
 pub(crate) const FIRST_HANDLE_OWN: &str = "first deploy a release with a `route` for each type in place of `send_to`, and \
                                            then one that adds `handle_own`";
@@ -67,11 +63,10 @@ impl Host {
         for Check { name: check, subject, state, finding } in checks.iter().filter(|check| check.state != State::Ok) {
             let (queue, finding) = (subject.as_deref(), safe(finding));
             match self {
-                Self::Program => warn!(target: LOG, queue, check, %state, "{}", completed(finding)),
-                Self::Service(part) => warn!(
-                    target: SERVICE_LOG, outbox = part.name(), queue, check, finding,
-                    "a check at the service's startup has a finding"
-                ),
+                Self::Program => warn!(queue, check, %state, "{}", completed(finding)),
+                Self::Service(part) => {
+                    warn!(outbox = part.name(), queue, check, finding, "a check at the service's startup has a finding")
+                }
             }
         }
     }

@@ -30,11 +30,6 @@ use crate::reconcile::{Coverage, Findings, Reason, ReconcileError};
 use crate::store::Store;
 use crate::telemetry::{metrics, scope};
 
-/// The released log targets.
-const LOG: &str = "outbox::commands::reconcile::schedule";
-const JOB_LOG: &str = "outbox::commands::reconcile::job";
-const WATCH_LOG: &str = "ordered_outbox::cli::commands::reconcile::watch";
-
 /// The servers are checked at the interval of `older-than`, within these bounds.
 const MIN_TURN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_TURN_INTERVAL: Duration = Duration::from_mins(1);
@@ -155,7 +150,7 @@ impl Reconciler {
             let mut logged_at = Instant::now();
             while reconciliation.step_into(&mut findings).await? {
                 if logged_at.elapsed() >= PROGRESS_LOG_INTERVAL {
-                    info!(target: JOB_LOG, messages = reconciliation.scanned(), "still reconciling");
+                    info!(messages = reconciliation.scanned(), "still reconciling");
                     logged_at = Instant::now();
                 }
             }
@@ -191,7 +186,7 @@ async fn end_of<T>(running: &mut Option<BoxFuture<'_, T>>) -> T {
 }
 
 fn log_failure(error: &ReconcileError) {
-    error!(target: LOG, error = %safe(&with_causes(error)), "the reconciliation has no verdict; retrying");
+    error!(error = %safe(&with_causes(error)), "the reconciliation has no verdict; retrying");
 }
 
 /// The wait after a failure.
@@ -305,7 +300,7 @@ impl<'r> Replica<'r> {
         progress.coverage = Some(Coverage::of(&pair.scope));
         if progress.note_servers(servers, now, timing) {
             let within = humantime::format_duration(timing.older_than);
-            info!(target: WATCH_LOG, %within, "a database has a new server; reconciling again");
+            info!(%within, "a database has a new server; reconciling again");
             self.full_retry = None;
         }
 
@@ -439,9 +434,9 @@ impl<'r> Replica<'r> {
         match (had_differences, differences > 0) {
             (false, true) => {
                 let [(_, missing), ..] = progress.findings.counts();
-                warn!(target: LOG, differences, missing, "the outbox and its consumer differ");
+                warn!(differences, missing, "the outbox and its consumer differ");
             }
-            (true, false) => info!(target: LOG, "the outbox and its consumer no longer differ"),
+            (true, false) => info!("the outbox and its consumer no longer differ"),
             _ => {}
         }
 
@@ -453,7 +448,7 @@ impl<'r> Replica<'r> {
         let recorded = schedule::record(producer, &ended.consumer, ended.compared, differences, every).await;
         // On a standby, each short comparison would repeat this line.
         if let (Err(error), true) = (recorded, ended.is_full) {
-            warn!(target: JOB_LOG, %error, "the result could not be stored; the console does not show it");
+            warn!(%error, "the result could not be stored; the console does not show it");
         }
     }
 

@@ -15,9 +15,6 @@ use crate::model::check::{Check, State};
 use crate::schema;
 use crate::store::Store;
 
-/// The released log target.
-const LOG: &str = "outbox::run";
-
 /// The pause between two attempts.
 pub(super) const PAUSE: Backoff = Backoff { base: Duration::from_millis(500), cap: Duration::from_secs(5) };
 
@@ -145,7 +142,7 @@ impl<'m> Waiting<'m> {
     pub(crate) fn of_program(report: impl Fn(Option<String>) + Send + Sync + 'm) -> Self {
         let log = |obstacle: &str| {
             let obstacle = completed(obstacle.to_owned());
-            warn!(target: LOG, "not ready, retrying: {obstacle}");
+            warn!("not ready, retrying: {obstacle}");
         };
         Self { report: Box::new(report), log, logged: None }
     }
@@ -153,7 +150,7 @@ impl<'m> Waiting<'m> {
     /// A service's readiness also gates its application's API, so no destination has a say in it.
     pub(crate) fn of_service() -> Self {
         let log = |error: &str| {
-            warn!(target: super::host::SERVICE_LOG, error, "a destination of the service is unavailable; its messages wait");
+            warn!(error, "a destination of the service is unavailable; its messages wait");
         };
         Self { report: Box::new(drop), log, logged: None }
     }
@@ -170,7 +167,7 @@ impl<'m> Waiting<'m> {
                 self.logged = Some((obstacle, Instant::now()));
             }
             (None, Some(_)) => {
-                info!(target: LOG, "startup dependency is now available");
+                info!("startup dependency is now available");
                 self.logged = None;
             }
             (None, None) => {}

@@ -8,9 +8,6 @@ use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _, SqlSafeStr as _};
 
 use super::defaults;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::migrate::history";
-
 /// PL/pgSQL that creates the table if it is missing.
 pub(super) const CREATE: &str = include_str!("history/create.sql");
 
@@ -138,7 +135,7 @@ pub(super) async fn restore(pool: &PgPool) -> Result<Option<i64>, sqlx::Error> {
     if let Some(version) = restored {
         let hint = "if this outbox has consumers, check `outbox source`: a lost source is reset to the \
                     last audited one, and a schema without data gets a new one";
-        tracing::warn!(target: LOG, version, hint, "restored the empty migration history from the catalog");
+        tracing::warn!(version, hint, "restored the empty migration history from the catalog");
     }
     Ok(restored)
 }

@@ -11,9 +11,6 @@ use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, is_locked_out, limited
 use crate::store::literal;
 use crate::telemetry::repeated::repeated;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::migrate::inbox";
-
 /// PL/pgSQL that runs before the migrations.
 pub(super) const CHECK: &str = include_str!("inbox/check.sql");
 
@@ -55,7 +52,7 @@ pub(super) async fn change_requirement(pool: &PgPool, steps: &str) -> Result<(),
         match execute(pool, steps).await {
             Err(error) if is_locked_out(&error) => {
                 repeated!(
-                    target: LOG, LOCKED_OUT, warn, %error,
+                    LOCKED_OUT, warn, %error,
                     "blocked by a long transaction or another migration; retrying"
                 );
                 tokio::time::sleep(LET_PASS).await;

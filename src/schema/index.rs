@@ -7,9 +7,6 @@
 use sqlx::migrate::MigrateError;
 use sqlx::{Executor as _, PgPool};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::migrate::index";
-
 /// Whether the migration declined to build the index under its lock.
 pub(super) fn is_needed(error: &MigrateError) -> bool {
     matches!(error, MigrateError::ExecuteMigration(sqlx::Error::Database(error), _) if error.code().as_deref() == Some("OBOX9"))
@@ -30,7 +27,7 @@ pub(super) async fn build(own: &PgPool) -> Result<bool, sqlx::Error> {
         }
         None => {}
     }
-    tracing::info!(target: LOG, "building an index concurrently; this waits for open transactions");
+    tracing::info!("building an index concurrently; this waits for open transactions");
     let create =
         "CREATE INDEX CONCURRENTLY outbox_done_by_aggregate ON outbox (aggregate_id, id) WHERE status LIKE 'done'";
     connection.execute(create).await?;

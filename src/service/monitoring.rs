@@ -13,7 +13,6 @@ use crate::model::listen::Listen;
 use crate::model::setting::bare;
 use crate::monitor::listen::bind;
 use crate::monitor::{Monitor, Server, shared_exporter};
-use crate::runtime::host::SERVICE_LOG;
 use crate::runtime::part::Part;
 use crate::telemetry::exporter::{self, Exporter};
 
@@ -48,7 +47,6 @@ static HAS_STARTED: AtomicBool = AtomicBool::new(false);
 pub fn configure_recorder(builder: PrometheusBuilder) -> PrometheusBuilder {
     if HAS_STARTED.load(Ordering::Relaxed) {
         warn!(
-            target: SERVICE_LOG,
             "a service has started before the metrics recorder, so some alerts have no series: install it before `run`"
         );
     }
@@ -91,7 +89,7 @@ impl Service {
         self.probes.start(Arc::clone(&monitor));
 
         let server = listener.map(|(listener, address)| {
-            info!(target: SERVICE_LOG, %address, "serving metrics and health");
+            info!(%address, "serving metrics and health");
             Server::serving(Arc::clone(&monitor), listener, address)
         });
         Ok(Monitoring { monitor, _server: server })
@@ -141,7 +139,6 @@ fn own_exporter() -> Option<Exporter> {
     let exporter = shared_exporter().ok();
     if exporter.is_none() {
         warn!(
-            target: SERVICE_LOG,
             "the application's metrics recorder may lack series that the alerts need: pass its builder to \
              `configure_recorder`"
         );

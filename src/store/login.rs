@@ -17,9 +17,6 @@ use super::error::{DEFAULT_SETTING, PROTOCOL_VIOLATION, StoreError, failed};
 use super::tls::{self, Wishes};
 use super::{Store, url};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::store::connection::schema";
-
 /// The result of a URL or password callback. The error is displayed, so it must not contain a
 /// secret.
 pub type Said<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -349,7 +346,7 @@ impl SchemaChoice {
         match outboxes[..] {
             [only] if may_ignore_url && only.is_in_search_path && !is_installed(named.as_ref()) => {
                 let schema = only.schema.as_str();
-                tracing::warn!(target: LOG, schema, "the schema in the database URL has no outbox; using the only one");
+                tracing::warn!(schema, "the schema in the database URL has no outbox; using the only one");
                 Ok(Some(schema.to_owned()))
             }
             _ => Ok(named),

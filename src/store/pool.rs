@@ -24,9 +24,6 @@ use super::login::{self, Address, Login, Renewal, Resolved};
 use super::url::target;
 use crate::store;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::store::connection::pool";
-
 /// Session settings for a dispatcher's connections.
 ///
 /// Each statement is written to have one good plan, whatever the statistics are. Disabling
@@ -162,7 +159,7 @@ impl Store {
             Err(error) if login::is_refused(&error) => {
                 renewal.renew(&self.pool).await?;
                 let opened = open().await?;
-                tracing::info!(target: LOG, refused = %error, "the database credentials changed; using the new ones");
+                tracing::info!(refused = %error, "the database credentials changed; using the new ones");
                 Ok(opened)
             }
             opened => opened,

@@ -12,9 +12,6 @@ use url::form_urlencoded;
 use super::error::StoreError;
 use super::tls::{self, Wishes};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::store::connection::url";
-
 /// Parameters that the driver supports. It would log any other with its value, which may be a
 /// password.
 const KNOWN: [&str; 17] = [
@@ -116,7 +113,8 @@ pub(super) fn filter(url: &str) -> Result<Filtered, StoreError> {
                 && let Some(line) = skipped_pem_line(&value)
             {
                 tracing::warn!(
-                    target: LOG, parameter = &*name, line,
+                    parameter = &*name,
+                    line,
                     "ignoring a certificate or key whose BEGIN does not start a line"
                 );
             }
@@ -128,9 +126,9 @@ pub(super) fn filter(url: &str) -> Result<Filtered, StoreError> {
         } else if is_tls && !matches!(&*value, "disable" | "allow" | "prefer") {
             return Err(StoreError::UrlProtection("#".to_owned()));
         } else if is_known {
-            tracing::warn!(target: LOG, parameter = &*name, "ignoring a parameter after a # in the database URL");
+            tracing::warn!(parameter = &*name, "ignoring a parameter after a # in the database URL");
         } else {
-            tracing::warn!(target: LOG, parameter = &*name, "ignoring an unknown parameter in the database URL");
+            tracing::warn!(parameter = &*name, "ignoring an unknown parameter in the database URL");
         }
     }
 

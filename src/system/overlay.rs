@@ -9,9 +9,6 @@ use super::{Declaration, choices};
 use crate::options::run::{ReceiveArgs, RunArgs};
 use crate::options::usage::{BadUsage, without_empty_variable};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::cli::config";
-
 /// The alternative ways to say where an inbox's messages go. An outbox has `queue-url` too.
 const HANDLER_KEYS: [&str; 3] = ["to", "route", "webhook"];
 
@@ -37,7 +34,7 @@ pub(crate) fn overlay(
             }
             if !typed.contains_key(key) {
                 let outbox = format!("{}.{}", part.service, part.schema);
-                warn!(target: LOG, outbox, option = key, "a variable replaces a route or source of the file");
+                warn!(outbox, option = key, "a variable replaces a route or source of the file");
             }
         }
 

@@ -52,16 +52,11 @@ impl LogRateLimiter {
 
 /// Reports a line that repeats: `repeated!(self.lost_leases, warn, message.id = id, "lost lease")`.
 macro_rules! repeated {
-    (target: $target:expr, $repeated:expr, $level:ident, $($line:tt)+) => {
-        match $crate::telemetry::repeated::LogRateLimiter::next(&$repeated) {
-            $crate::telemetry::repeated::Turn::Told(left_out) => tracing::$level!(target: $target, left_out, $($line)+),
-            $crate::telemetry::repeated::Turn::LeftOut => {
-                tracing::event!(target: $target, tracing::Level::DEBUG, $($line)+);
-            }
-        }
-    };
     ($repeated:expr, $level:ident, $($line:tt)+) => {
-        $crate::telemetry::repeated::repeated!(target: module_path!(), $repeated, $level, $($line)+)
+        match $crate::telemetry::repeated::LogRateLimiter::next(&$repeated) {
+            $crate::telemetry::repeated::Turn::Told(left_out) => tracing::$level!(left_out, $($line)+),
+            $crate::telemetry::repeated::Turn::LeftOut => tracing::debug!($($line)+),
+        }
     };
 }
 pub(crate) use repeated;

@@ -32,9 +32,6 @@ use crate::validation::{MAX_BYTES, preflight};
 mod storing;
 pub(crate) mod watermark;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::inbox::publisher";
-
 const NOT_IN_PREREQUISITE_STATE: &str = "55000";
 
 const GRANT: &str = "grant the inbox's role PREFIX_receiver to this login";
@@ -170,7 +167,7 @@ pub(crate) fn entries<'m>(source: &str, messages: &'m [Message]) -> (Vec<(&'m Me
 
 fn log_gates(queue: &str, gated: u64) {
     if gated > 0 {
-        repeated!(target: LOG, GATED, error, queue = %queue, messages = gated, "messages were stored as gates");
+        repeated!(GATED, error, queue = %queue, messages = gated, "messages were stored as gates");
     }
 }
 

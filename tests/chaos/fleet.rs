@@ -161,7 +161,7 @@ impl<'a> Fleet<'a> {
             .env("AWS_REGION", "us-east-1")
             .env("AWS_ACCESS_KEY_ID", &name)
             .env("AWS_SECRET_ACCESS_KEY", "chaos")
-            .env("OUTBOX_LOG", "warn,outbox=info")
+            .env("OUTBOX_LOG", "warn,ordered_outbox::cli=info,ordered_outbox::runtime=info")
             // of its own: while one is frozen, the end of a shell that this was started from would end the whole group
             .process_group(0)
             .stdout(Stdio::null())

@@ -30,7 +30,7 @@ async fn logs_and_errors_have_the_format_asked_for_whatever_the_result_has() {
     let human = run(&["--json", "--log-format", "human"]);
     assert_eq!(human.json()["published"], 0);
     assert!(!human.stderr.lines().any(|line| line.starts_with('{')), "{human}");
-    assert!(human.stderr.contains("INFO outbox::run: dispatching version="), "{human}");
+    assert!(human.stderr.contains("INFO ordered_outbox::cli::commands::run: dispatching version="), "{human}");
     let refused = Outbox::new().env("OUTBOX_LOG_FORMAT", "json").run(&["status"]);
     assert_eq!(refused.code, 2);
     assert!(lines(&refused)[0]["error"].as_str().unwrap().contains("DATABASE_URL"), "{refused}");

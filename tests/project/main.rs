@@ -8,7 +8,6 @@ mod builds;
 mod circles;
 mod clients;
 mod docs;
-mod log_targets;
 mod pins;
 mod prerequisites;
 mod pulling;

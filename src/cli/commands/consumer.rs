@@ -24,9 +24,6 @@ mod rename;
 mod resolve;
 mod retention;
 
-/// The released log target.
-const LOG: &str = "outbox::commands::consumer";
-
 /// The subcommands by feature, as the help lists them.
 pub(crate) const TASKS: [(&str, &[&str]); 2] = [
     ("Inboxes on direct routes", &["list", "add", "remove", "rename"]),
@@ -152,7 +149,7 @@ async fn without_inbox(command: WithoutInbox, database: &DatabaseArgs, output: O
 /// `outbox check` needs an outbox, which a consumer's database may not have.
 pub(super) async fn warn_of_drift(store: &Store) -> anyhow::Result<()> {
     for check in without_inbox::consumer_drift(store).await? {
-        tracing::warn!(target: LOG, check = check.name, "{}", one_line(&check.finding));
+        tracing::warn!(check = check.name, "{}", one_line(&check.finding));
     }
     Ok(())
 }

@@ -31,9 +31,6 @@ use crate::transport::lines::LinePublisher;
 
 pub(crate) mod listen;
 
-/// The released log target.
-const LOG: &str = "outbox::run";
-
 /// Dispatches until a signal, or until nothing due is left.
 pub(crate) async fn execute(job: Job, output: Output) -> anyhow::Result<()> {
     let stop = signals::stop_token()?;
@@ -163,7 +160,7 @@ fn report(totals: &Totals, setup: &Setup, output: Output) -> anyhow::Result<()> 
     });
     let text = counts.unwrap_or_default() + &text(summary);
     if setup.target == Some(DeliveryTarget::Lines(To::Stdout)) {
-        info!(target: LOG, summary = text, "finished");
+        info!(summary = text, "finished");
         return Ok(());
     }
     output.write(&Document { summary, received }, || text)
@@ -173,7 +170,6 @@ async fn announce(setup: &Setup, Part { connections, source, config, .. }: &Part
     let outbox = inspect::surroundings(&connections.store).await.map(|it| it.place()).unwrap_or_default();
     let queues = setup.target.as_ref().map(DeliveryTarget::to_string).unwrap_or_default();
     info!(
-        target: LOG,
         version = env!("CARGO_PKG_VERSION"),
         owner = config.owner,
         outbox,
@@ -195,10 +191,10 @@ async fn announce(setup: &Setup, Part { connections, source, config, .. }: &Part
     match &setup.inflow {
         Some(Inflow::Queues(queues)) => {
             let visibility_timeout = format_duration(queues.visibility_timeout);
-            queues.urls.iter().for_each(|queue| info!(target: LOG, queue, %visibility_timeout, "receiving"));
+            queues.urls.iter().for_each(|queue| info!(queue, %visibility_timeout, "receiving"));
         }
         Some(Inflow::Topics { subscription, .. }) => {
-            info!(target: LOG, queue = subscription.name(), group = subscription.group(source), "receiving");
+            info!(queue = subscription.name(), group = subscription.group(source), "receiving");
         }
         None => {}
     }

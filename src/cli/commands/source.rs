@@ -15,9 +15,6 @@ use crate::schema::source::NewSource;
 use crate::schema::{self, SchemaError};
 use crate::transport::webhook::source_warning;
 
-/// The released log target.
-const LOG: &str = "outbox::commands::source";
-
 /// A backup that is taken in this time can confirm itself as the original.
 const LONGEST_EXPECTED_MOVE: Duration = Duration::from_hours(7 * 24);
 
@@ -62,7 +59,7 @@ pub(crate) async fn execute(args: SourceArgs, database: &DatabaseArgs, output: O
         None => schema::source(&database.open().await?).await?,
     };
     if let Some(warning) = args.set.as_deref().and_then(source_warning) {
-        tracing::warn!(target: LOG, warning, "the source is not valid in CloudEvents");
+        tracing::warn!(warning, "the source is not valid in CloudEvents");
     }
     output.write(&json!({ "source": source }), || source)
 }
@@ -89,9 +86,9 @@ async fn change(args: &SourceArgs, reason: &str, database: &DatabaseArgs) -> any
 
     // Standard output has only the source, for scripts.
     match args.expect_move {
-        Some(within) => info!(target: LOG, within = %format_duration(within), "a move will not pause this database"),
-        None if args.keep => info!(target: LOG, "this database is the original"),
-        None if args.renew => info!(target: LOG, "this database is a copy with a new source: restart its processes"),
+        Some(within) => info!(within = %format_duration(within), "a move will not pause this database"),
+        None if args.keep => info!("this database is the original"),
+        None if args.renew => info!("this database is a copy with a new source: restart its processes"),
         None => {}
     }
     Ok(source)

@@ -69,19 +69,8 @@ fn level(name: &str) -> Option<&'static str> {
 
 /// Whether something here logs under this name. All other words without a level would switch the log off.
 fn is_known(target: &str) -> bool {
-    let ours_and_libraries = [
-        "ordered_outbox",
-        "outbox",
-        "sqlx",
-        "aws_",
-        "h2",
-        "hyper",
-        "opentelemetry",
-        "reqwest",
-        "rustls",
-        "tokio",
-        "tower",
-    ];
+    let ours_and_libraries =
+        ["ordered_outbox", "sqlx", "aws_", "h2", "hyper", "opentelemetry", "reqwest", "rustls", "tokio", "tower"];
     let is_path = target.split("::").all(|part| part.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_'));
     is_path && ours_and_libraries.iter().any(|known| target.starts_with(known))
 }

@@ -21,9 +21,6 @@ mod file;
 
 pub(crate) use file::MAX_ID_BYTES;
 
-/// The released log target.
-const LOG: &str = "outbox::options::aggregates";
-
 /// Fields of one id that [`reject_rows`] looks up.
 const MAX_FIELDS: usize = 20;
 
@@ -82,10 +79,7 @@ pub(crate) async fn reject_rows(ids: &[Name], store: &Store) -> anyhow::Result<(
     }
 
     if let Some(first) = unknown.first() {
-        warn!(
-            target: LOG, count = unknown.len(), aggregate.id = shown(first),
-            "unknown aggregate ids look like rows of a table"
-        );
+        warn!(count = unknown.len(), aggregate.id = shown(first), "unknown aggregate ids look like rows of a table");
     }
     Ok(())
 }

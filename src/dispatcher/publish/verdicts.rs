@@ -19,11 +19,6 @@ use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::Kind;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::dispatcher::publish::journal";
-/// The released log target.
-const LOG_GAP: &str = "ordered_outbox::dispatcher::publish::requests::gap";
-
 /// What a lane does after a request.
 pub(super) enum LaneStep {
     /// It sends its next message.
@@ -208,7 +203,7 @@ impl Verdicts {
         if let Outcome::Backoff { error } | Outcome::Permanent { error } | Outcome::Unavailable { error, .. } = failure
         {
             repeated!(
-                target: LOG, self.log.shared,
+                self.log.shared,
                 warn,
                 message.id = message.id,
                 aggregate.id = message.aggregate_id,
@@ -254,7 +249,6 @@ impl VerdictLog {
         let Message { id, lease_version, attempts, aggregate_id, event_type, .. } = message;
         match verdict {
             Verdict::Done { broker_message_id, broker_sequence } => tracing::debug!(
-                target: LOG,
                 { message.id = id,
                   aggregate.id = aggregate_id,
                   lease.version = lease_version,
@@ -264,7 +258,7 @@ impl VerdictLog {
                 "published"
             ),
             Verdict::Backoff { delay, error } => repeated!(
-                target: LOG, self.backoff,
+                self.backoff,
                 warn,
                 message.id = id,
                 aggregate.id = aggregate_id,
@@ -276,7 +270,7 @@ impl VerdictLog {
                 "attempt failed; the message is retried after a backoff"
             ),
             Verdict::Defer { delay, error } if code == Some(ErrorCode::HandlerFailed) => repeated!(
-                target: LOG, self.unattributed,
+                self.unattributed,
                 warn,
                 message.id = id,
                 aggregate.id = aggregate_id,
@@ -287,7 +281,6 @@ impl VerdictLog {
             ),
             // The breaker logs an outage once for all messages.
             Verdict::Defer { delay, error } => tracing::debug!(
-                target: LOG,
                 { message.id = id,
                   aggregate.id = aggregate_id,
                   lease.version = lease_version,
@@ -297,7 +290,6 @@ impl VerdictLog {
                 "not published; this does not count as an attempt"
             ),
             Verdict::Dead { error } => tracing::error!(
-                target: LOG,
                 { message.id = id,
                   aggregate.id = aggregate_id,
                   lease.version = lease_version,
@@ -311,7 +303,7 @@ impl VerdictLog {
 
     fn unclassified(&self, message: &Message, error: &str) {
         repeated!(
-            target: LOG, self.unclassified,
+            self.unclassified,
             error,
             message.id = message.id,
             aggregate.id = message.aggregate_id,
@@ -336,7 +328,6 @@ fn report_gaps(tried: &[(&Message, &Outcome)]) -> u64 {
         gaps += 1;
         metrics::order_gap();
         tracing::error!(
-            target: LOG_GAP,
             { message.id = message.id,
               aggregate.id = message.aggregate_id,
               outcome = outcome.class(),

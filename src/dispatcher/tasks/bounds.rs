@@ -12,9 +12,6 @@ use crate::store::bounds::{Bounds, Fronts, Horizon};
 use crate::store::{Store, StoreError, failed};
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::dispatcher::upkeep::surveyor";
-
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A claim can afford a shorter scan from the start of its indexes once a second.
@@ -148,7 +145,7 @@ impl Task for Survey {
     }
 
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
-        repeated!(target: LOG, log, warn, %error, "scan bounds are stale; claims may be slower");
+        repeated!(log, warn, %error, "scan bounds are stale; claims may be slower");
         INTERVAL
     }
 }

@@ -14,9 +14,6 @@ use crate::store::{Store, StoreError, failed};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::dispatcher::upkeep::inversions";
-
 /// Claims that may wait to be checked. Further ones are not checked, so that nothing blocks.
 const MAX_CLAIMS: usize = 1_000;
 
@@ -76,7 +73,6 @@ impl Task for InversionCheck {
         for id in found.inverted.into_iter().filter(|id| search.reported.insert(*id)) {
             metrics::order_inversion();
             tracing::error!(
-                target: LOG,
                 { message.id = id },
                 "order inversion: committed after a later message of its aggregate had been sent"
             );
@@ -89,7 +85,7 @@ impl Task for InversionCheck {
 
     /// The search is given up.
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
-        repeated!(target: LOG, log, warn, %error, "order inversion check failed; messages are still sent");
+        repeated!(log, warn, %error, "order inversion check failed; messages are still sent");
         Duration::ZERO
     }
 }

@@ -21,9 +21,6 @@ use crate::store::pool::{ACQUIRE_TIMEOUT, needs_session};
 use crate::store::{Address, Session, Store, StoreError, failed, refusal};
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::dispatcher::claim::listener";
-
 /// The channel that `wake.sql` notifies. Both names end with the oid of the outbox.
 const ANSWERED: &str = "outbox_answered_";
 
@@ -96,7 +93,7 @@ impl Task for Notifications {
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, failures: u32) -> Duration {
         self.leader = None;
         self.wakeup.set_listening(false);
-        repeated!(target: LOG, log, warn, %error, failures, "listen failed; polling for new messages and resolutions");
+        repeated!(log, warn, %error, failures, "listen failed; polling for new messages and resolutions");
         DATABASE_BACKOFF.full_jitter(failures)
     }
 }

@@ -19,9 +19,6 @@ use crate::store::{Position, Store, StoreError, failed};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::dispatcher::claim::parker";
-
 /// Rows per step of parking, and aggregates per step of a sweep.
 const STEP: u32 = 500;
 
@@ -62,7 +59,7 @@ impl Task for Parker {
     }
 
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
-        repeated!(target: LOG, log, warn, %error, "park failed; retrying");
+        repeated!(log, warn, %error, "park failed; retrying");
         PARK_AFTER
     }
 }
@@ -93,7 +90,6 @@ impl Task for Sweeper {
             self.stranded.fetch_add(stranded.len() as u64, Ordering::Relaxed);
             metrics::stranded(stranded.len());
             tracing::warn!(
-                target: LOG,
                 { message.ids = ?stranded },
                 "unparked heads that had no predecessor, possibly after a manual change"
             );
@@ -105,7 +101,7 @@ impl Task for Sweeper {
     }
 
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
-        repeated!(target: LOG, log, warn, %error, "sweep failed; retrying");
+        repeated!(log, warn, %error, "sweep failed; retrying");
         SWEEP_INTERVAL
     }
 }

@@ -12,11 +12,6 @@ use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::{inbox, resend};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::dispatcher::upkeep::purger";
-/// The released log target.
-const LOG_PURGE: &str = "ordered_outbox::store::maintenance::purge";
-
 /// Rows per step.
 const STEP: u32 = 1_000;
 
@@ -68,7 +63,7 @@ impl Task for Purger {
     }
 
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
-        repeated!(target: LOG, log, warn, %error, "done messages could not be purged; retrying");
+        repeated!(log, warn, %error, "done messages could not be purged; retrying");
         INTERVAL
     }
 }
@@ -122,6 +117,6 @@ pub(crate) async fn purge_turn(store: &Store, lasts: Duration) -> Result<bool, S
 async fn count_purged(store: &Store, rows: usize) {
     let counted = sqlx::query_file!("src/dispatcher/sql/purge_count.sql", rows as i64).execute(store.executor()).await;
     if let Err(error) = counted {
-        repeated!(target: LOG_PURGE, UNCOUNTED, warn, %error, rows, "purged rows are missing from outbox_purged_total");
+        repeated!(UNCOUNTED, warn, %error, rows, "purged rows are missing from outbox_purged_total");
     }
 }

@@ -12,9 +12,6 @@ use crate::store::{Store, StoreError, failed};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::dispatcher::upkeep::reaper";
-
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum rows of one reap.
@@ -37,7 +34,6 @@ impl Task for Reaper {
         if !ids.is_empty() {
             metrics::reaped(ids.len());
             tracing::error!(
-                target: LOG,
                 { message.ids = ?ids },
                 "lease expired after the last attempt; these messages are dead and gate their aggregates"
             );
@@ -46,7 +42,7 @@ impl Task for Reaper {
     }
 
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
-        repeated!(target: LOG, log, warn, %error, "reap failed; retrying");
+        repeated!(log, warn, %error, "reap failed; retrying");
         INTERVAL
     }
 }
@@ -96,13 +92,13 @@ impl Task for LostClaims {
         let ids = if owners.is_empty() { Vec::new() } else { release_lost(&self.store, &owners, self.lease).await? };
         if !ids.is_empty() {
             metrics::released(ids.len());
-            tracing::info!(target: LOG, messages = ids.len(), "released messages from claims whose response was lost");
+            tracing::info!(messages = ids.len(), "released messages from claims whose response was lost");
         }
         Ok(INTERVAL)
     }
 
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
-        repeated!(target: LOG, log, warn, %error, "could not release claims whose response was lost; retrying");
+        repeated!(log, warn, %error, "could not release claims whose response was lost; retrying");
         INTERVAL
     }
 }

@@ -18,9 +18,6 @@ use crate::store::{Store, StoreError};
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::inbox::members;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::dispatcher::upkeep::reporter";
-
 /// How often the names are stored again. One that nobody stores for 30 days is forgotten.
 const NAMES_INTERVAL: Duration = Duration::from_hours(1);
 
@@ -126,7 +123,7 @@ impl Task for Reporter {
     }
 
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
-        repeated!(target: LOG, log, warn, %error, "destination states could not be saved; retrying");
+        repeated!(log, warn, %error, "destination states could not be saved; retrying");
         RETRY_DELAY
     }
 }

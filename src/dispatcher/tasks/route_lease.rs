@@ -43,9 +43,6 @@ use crate::telemetry::health::Obstacle;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::dispatcher::routes";
-
 /// The maximum interval between renewals during a conflict. When a deployment changes a route, its
 /// consumers wait up to this long after the last old dispatcher has stopped.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -120,10 +117,10 @@ impl Renewal {
 
         let warnings: Vec<_> = shared_inbox::warnings(slice::from_ref(&self.own), &self.others).into_values().collect();
         for error in warnings.iter().filter(|warning| !self.shared_inbox.contains(warning)) {
-            tracing::warn!(target: LOG, error, "another consumer shares this inbox");
+            tracing::warn!(error, "another consumer shares this inbox");
         }
         if warnings.is_empty() && !self.shared_inbox.is_empty() {
-            tracing::info!(target: LOG, "the inbox is no longer shared");
+            tracing::info!("the inbox is no longer shared");
         }
         self.shared_inbox = warnings;
     }
@@ -218,7 +215,7 @@ impl RouteKeeper {
             registry::release_route_lease(&self.store, &renewal.own.key).await
         };
         if !matches!(timeout(RELEASE_TIMEOUT, release).await, Ok(Ok(()))) {
-            tracing::info!(target: LOG, "the route lease was not released, and expires by itself");
+            tracing::info!("the route lease was not released, and expires by itself");
         }
     }
 
@@ -295,10 +292,10 @@ impl RouteKeeper {
 
 fn log(conflicts: &[String]) {
     for error in conflicts {
-        tracing::warn!(target: LOG, error, "route conflict; this dispatcher waits");
+        tracing::warn!(error, "route conflict; this dispatcher waits");
     }
     if conflicts.is_empty() {
-        tracing::info!(target: LOG, "the route conflict has ended");
+        tracing::info!("the route conflict has ended");
     }
 }
 
@@ -334,7 +331,7 @@ impl Task for Renewer {
     }
 
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
-        repeated!(target: LOG, log, warn, %error, "the route lease could not be renewed; retrying");
+        repeated!(log, warn, %error, "the route lease could not be renewed; retrying");
         self.interval()
     }
 

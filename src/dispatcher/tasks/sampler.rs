@@ -19,9 +19,6 @@ use crate::telemetry::metrics::{self, ATTEMPTS_SPENT};
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::{inbox, inspect, schema};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::dispatcher::upkeep::sampler";
-
 /// How often the gauges are refreshed: ages grow, also while the database is down.
 const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -103,7 +100,7 @@ impl Task for Sampler {
     }
 
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, failures: u32) -> Duration {
-        repeated!(target: LOG, log, warn, %error, failures, "the table could not be sampled; its metrics are stale");
+        repeated!(log, warn, %error, failures, "the table could not be sampled; its metrics are stale");
         self.interval
     }
 }
@@ -143,7 +140,7 @@ impl Task for SourceInfo {
     }
 
     fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
-        repeated!(target: LOG, log, warn, %error, "the source could not be read; its metric is missing");
+        repeated!(log, warn, %error, "the source could not be read; its metric is missing");
         self.interval
     }
 }
@@ -201,7 +198,7 @@ impl DiscardCounter {
         }
         if !unlogged.is_empty() {
             let event_types = inbox::discards::counted(&unlogged);
-            warn!(target: LOG, event_types, "the inbox discards a new event type; see `outbox status`");
+            warn!(event_types, "the inbox discards a new event type; see `outbox status`");
         }
 
         let new_types = discards.iter().filter(|discard| discard.is_new()).count();
@@ -223,7 +220,7 @@ async fn count_external_events(store: &Store) -> Result<(), StoreError> {
     let events: i64 = unhandled.iter().map(|it| it.events).sum();
     metrics::set(&metrics::UNHANDLED_EVENTS, events as f64);
     if events > 0 {
-        repeated!(target: LOG, UNHANDLED, warn, events, "a provider's events have no function; see `outbox status`");
+        repeated!(UNHANDLED, warn, events, "a provider's events have no function; see `outbox status`");
     }
     Ok(())
 }
@@ -236,7 +233,7 @@ async fn count_guard_waits(store: &Store) -> Result<(), StoreError> {
     let names = longest.map(|wait| [wait.aggregate(), wait.sessions(), wait.holder.name()]);
     if let Some([aggregate, waiters, holder]) = &names {
         repeated!(
-            target: LOG, GUARD_WAIT,
+            GUARD_WAIT,
             warn,
             aggregate.id = aggregate,
             waiters,
@@ -257,7 +254,7 @@ async fn count_contradictions(store: &Store, interval: Duration) -> Result<(), S
     metrics::set_of(&metrics::CONTRADICTED, "refused", found.refused as f64);
     if let Some(newest) = found.first.first() {
         repeated!(
-            target: LOG, CONTRADICTED,
+            CONTRADICTED,
             error,
             messages = found.total(),
             message.id = newest.id,

@@ -17,9 +17,6 @@ use crate::transport::aws::classify::{Fault, request_fault};
 use crate::transport::aws::failure::Failed;
 use crate::validation::MAX_BYTES;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::publisher::aws::batches";
-
 /// An AWS service with a batch API that returns a result per entry.
 pub(crate) trait Service: Sync {
     /// Why a destination cannot be used.
@@ -125,7 +122,7 @@ impl<S: Service> Batches<S> {
                 // Messages of one aggregate are adjacent and sent sequentially, which preserves
                 // their order.
                 Err(failed) if sent.len() > 1 && failed.may_be_one_message() => {
-                    repeated!(target: LOG, self.one_by_one, warn, %destination, error = failed.text, "batch rejected; sending its messages individually");
+                    repeated!(self.one_by_one, warn, %destination, error = failed.text, "batch rejected; sending its messages individually");
                     let aggregates = sent.chunk_by(|a, b| messages[*a].aggregate_id == messages[*b].aggregate_id);
                     let in_turn = aggregates.map(|places| {
                         let messages = places.iter().map(|place| &messages[*place]).collect();
@@ -156,7 +153,7 @@ impl<S: Service> Batches<S> {
 
         metrics::unlinked(destination.label());
         if message.headers_json.contains(LINK_HEADER) {
-            repeated!(target: LOG, self.unlinked, warn, %destination, id = message.id, "a message has no room for the link to its predecessor: use fewer headers, or a smaller payload");
+            repeated!(self.unlinked, warn, %destination, id = message.id, "a message has no room for the link to its predecessor: use fewer headers, or a smaller payload");
         }
     }
 

@@ -10,9 +10,6 @@ use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::aws::classify::{Fault, entry_fault};
 use crate::transport::aws::failure::describe;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::publisher::aws::reply";
-
 /// The result for one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum EntryResult {
@@ -56,7 +53,7 @@ pub(crate) fn outcomes(
     }
 
     if unknown > 0 {
-        repeated!(target: LOG, strays, warn, unknown, service, "response contains unknown entry ids");
+        repeated!(strays, warn, unknown, service, "response contains unknown entry ids");
     }
 
     let judged: Vec<_> = ids.iter().map(|id| judge(service, rejection, by_id.remove(id).unwrap_or_default())).collect();

@@ -22,9 +22,6 @@ use super::{msk, oauth};
 use crate::model::check::CHECK_TIMEOUT;
 use crate::model::outcome::Trouble;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::kafka::client";
-
 /// How long a connection error explains a timeout.
 const EXPLAINS_FOR: Duration = Duration::from_secs(35);
 
@@ -183,11 +180,11 @@ impl ClientContext for Context {
 
     /// Whatever matters also fails a request, which reports it.
     fn log(&self, _level: RDKafkaLogLevel, facility: &str, text: &str) {
-        tracing::debug!(target: LOG, facility, text, "librdkafka");
+        tracing::debug!(facility, text, "librdkafka");
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        tracing::debug!(target: LOG, %error, reason, "librdkafka");
+        tracing::debug!(%error, reason, "librdkafka");
         let causes = [
             Code::Authentication,
             Code::SSL,

@@ -38,9 +38,6 @@ use crate::transport::Kind;
 use crate::transport::client::Client;
 use crate::validation::preflight;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::kafka::publisher";
-
 /// How often a topic in use is compared with its record, and the files are read.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 /// Requests that have waited for a comparison share its failure.
@@ -185,7 +182,7 @@ impl Shared {
             }
             // A rotation may have replaced a certificate, and not yet its key.
             Err(fault) => current.ok_or_else(|| fault.clone()).inspect(|_| {
-                repeated!(target: LOG, NOT_RELOADED, warn, error = fault.text, "Kafka credentials were not reloaded");
+                repeated!(NOT_RELOADED, warn, error = fault.text, "Kafka credentials were not reloaded");
             }),
         }
     }

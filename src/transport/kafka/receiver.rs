@@ -32,9 +32,6 @@ mod member;
 mod positions;
 mod topics;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::kafka::receiver";
-
 /// How often the lag is measured, which also notices an outage, and the files are read.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const DRAIN_PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -225,7 +222,7 @@ impl Receiving {
         let Some(member) = &mut self.member else { return Ok(()) };
         let batch = member.poll(&self.receiver.subscription)?;
         if !batch.changes.is_empty() && !self.store(&batch)? {
-            tracing::info!(target: LOG, "the inbox is at another position than this receiver; rejoining");
+            tracing::info!("the inbox is at another position than this receiver; rejoining");
             self.leave();
         }
         Ok(())
@@ -275,18 +272,18 @@ impl Receiving {
 
 fn report(Change { partition: (topic, partition), before, after, gap }: &Change) {
     if before.is_none() {
-        tracing::info!(target: LOG, topic, partition, offset = after.next_offset, "the inbox begins to read a partition");
+        tracing::info!(topic, partition, offset = after.next_offset, "the inbox begins to read a partition");
     }
     match gap {
         Some(Gap::Expired { offsets, .. }) => {
             metrics::records_expired(topic, *offsets as u64);
-            tracing::error!(target: LOG, topic, partition, offsets, "records expired before they were read");
+            tracing::error!(topic, partition, offsets, "records expired before they were read");
         }
         Some(Gap::Replaced { .. }) => {
-            tracing::error!(target: LOG, topic, partition, "the partition's log was replaced; reading it from its beginning");
+            tracing::error!(topic, partition, "the partition's log was replaced; reading it from its beginning");
         }
         Some(Gap::Unconfirmed { .. }) => {
-            tracing::error!(target: LOG, topic, partition, "the group's offset is gone, so the topic may have been recreated");
+            tracing::error!(topic, partition, "the group's offset is gone, so the topic may have been recreated");
         }
         None => {}
     }

@@ -28,9 +28,6 @@ use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::KAFKA_PREFIX;
 use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_BYTES, OUTBOX_ID};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::kafka::record";
-
 const SOURCE: &str = "outbox-source";
 const CHECKSUM: &str = "outbox-checksum";
 const CONTENT_TYPE: &str = "content-type";
@@ -266,7 +263,7 @@ fn stored_body(
 
 fn warn_of_missing_id(topic: &str, header: &str) {
     static NO_ID: LogRateLimiter = LogRateLimiter::new();
-    repeated!(target: LOG, NO_ID, warn, topic, header, "a record lacks its id header, so a duplicate would be applied");
+    repeated!(NO_ID, warn, topic, header, "a record lacks its id header, so a duplicate would be applied");
 }
 
 /// The id that a producer has given the record.

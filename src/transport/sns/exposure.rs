@@ -15,9 +15,6 @@ use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::aws::renewing::Renewing;
 use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::publisher::sns::exposure";
-
 /// How long filters are cached, and so how long a new one can go unnoticed.
 const TTL: Duration = Duration::from_secs(10);
 /// Longer after a failure: a lookup that hangs delays the requests that wait for it.
@@ -103,7 +100,6 @@ impl Exposure {
     pub(super) fn report(&self, id: MessageId, names: &[String], filter: &'static str) {
         metrics::unsafe_attributes(self.topic.label(), filter);
         repeated!(
-            target: LOG,
             self.warnings,
             warn,
             destination = %self.topic,

@@ -24,9 +24,6 @@ mod pipeline;
 mod queue;
 mod wait;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::receiver";
-
 /// Stores the messages of an SQS queue in an [inbox](Store::migrate_inbox), and deletes them from
 /// the queue after the commit. Any number can run concurrently.
 ///
@@ -136,7 +133,7 @@ impl Receiver {
         let warning = async {
             for Check { name: check, finding, .. } in Box::pin(queue.durability_warnings()).await {
                 let queue = queue.name();
-                tracing::warn!(target: LOG, queue, check, finding, "a check of the source queue has a finding");
+                tracing::warn!(queue, check, finding, "a check of the source queue has a finding");
             }
             std::future::pending().await
         };
@@ -158,7 +155,7 @@ impl Receiver {
     async fn receive(self, stop: CancellationToken, is_drain: bool) -> Result<Received, ReceiverError> {
         if !self.queue.is_fifo {
             let queue = self.queue.name();
-            tracing::warn!(target: LOG, queue, "receiving from a standard queue: use a FIFO queue if order matters");
+            tracing::warn!(queue, "receiving from a standard queue: use a FIFO queue if order matters");
         }
         let pause = Pause::new(self.health.enter("receiver"), is_drain, stop.clone());
         let drain = is_drain.then(|| Drain::new(self.counter_lag));

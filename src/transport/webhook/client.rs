@@ -19,9 +19,6 @@ use super::tls::{self, Certificates, Identity};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::publisher::webhook::client";
-
 /// Below the keep-alive timeout of common servers (gunicorn: 2 s). A request on a connection that
 /// the server is closing cannot be told from one that crashed the handler.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -76,7 +73,7 @@ impl Pool {
 
     fn renew(&self) {
         let warn = |error: &WebhookError| {
-            repeated!(target: LOG, self.failures, warn, %error, "cannot reload a webhook file; keeping its previous content");
+            repeated!(self.failures, warn, %error, "cannot reload a webhook file; keeping its previous content");
         };
         let previous = self.state().certificates.clone();
         let certificates = previous.clone().reloaded().inspect_err(warn).unwrap_or(previous);

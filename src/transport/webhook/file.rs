@@ -15,9 +15,6 @@ use super::sections::{self, ByOrigin, Entries};
 use crate::encoding::decoded;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::publisher::webhook::file";
-
 const MAX_BYTES: u64 = 64 << 10;
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -80,13 +77,13 @@ impl<T: Entries> WatchedFile<T> {
             Ok((text, _)) if text == state.text => {}
             Ok(changed) => {
                 (state.text, state.entries) = changed;
-                tracing::info!(target: LOG, path = %self.path.display(), "reloaded a webhook file");
+                tracing::info!(path = %self.path.display(), "reloaded a webhook file");
                 if let Some(warning) = self.warning_of(&state.text) {
-                    tracing::warn!(target: LOG, warning, "a webhook file may be misread");
+                    tracing::warn!(warning, "a webhook file may be misread");
                 }
             }
             Err(error) => {
-                repeated!(target: LOG, self.failures, warn, %error, "cannot reload a webhook file; keeping its previous content");
+                repeated!(self.failures, warn, %error, "cannot reload a webhook file; keeping its previous content");
             }
         }
     }

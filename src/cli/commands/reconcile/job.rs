@@ -17,9 +17,6 @@ use crate::reconcile::pair::{Pair, Stores, Verdict};
 use crate::reconcile::{Scope, Totals};
 use crate::system::{Link, System};
 
-/// The released log target.
-const LOG: &str = "outbox::commands::reconcile::job";
-
 /// The interval of progress lines where there is no terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -123,7 +120,7 @@ impl Job {
             }
             bar.set_position(reconciliation.scanned());
             if bar.is_hidden() && logged.elapsed() >= LOG_INTERVAL {
-                info!(target: LOG, messages = reconciliation.scanned(), "still reconciling");
+                info!(messages = reconciliation.scanned(), "still reconciling");
                 logged = Instant::now();
             }
         }
@@ -142,7 +139,7 @@ pub(super) fn write_summary(report: &Report<'_>, verdict: &Verdict, output: Outp
     // A JSON report usually goes to a file, where nobody would see them.
     if output.is_json() {
         for warning in &verdict.totals.warnings {
-            warn!(target: LOG, %warning, "the reconciliation may be misleading");
+            warn!(%warning, "the reconciliation may be misleading");
         }
     }
     Ok(())

@@ -16,9 +16,6 @@ use crate::reconcile::pair::Verdict;
 use crate::runtime::reconciler::Reconciler;
 use crate::system::{Link, System};
 
-/// The released log target.
-const LOG: &str = "outbox::commands::reconcile::schedule";
-
 /// A schedule that writes the summary of each full comparison.
 pub(crate) struct ReportingSchedule {
     reconciler: Reconciler,
@@ -81,7 +78,7 @@ pub(super) async fn serve(jobs: Vec<Job>, every: Span, short_every: SpanOrOff, a
     let schedules: Vec<_> = jobs.into_iter().map(schedule).collect();
 
     // In this order, the intervals are exported by the time of that line.
-    let announce = async { info!(target: LOG, %every, listen = %address, "reconciling on a schedule") };
+    let announce = async { info!(%every, listen = %address, "reconciling on a schedule") };
     join(join_all(schedules.iter().map(|schedule| schedule.run(&stop))), announce).await;
     Ok(())
 }

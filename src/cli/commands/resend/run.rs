@@ -20,9 +20,6 @@ use crate::resend::{Report, ResendError, Run, Wait};
 use crate::store::Store;
 use crate::transport::client::Clients;
 
-/// The released log target.
-const LOG: &str = "outbox::commands::resend::run";
-
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Serialize)]
@@ -80,10 +77,10 @@ pub(in crate::cli::commands) fn observer(bar: &ProgressBar) -> impl FnMut(&Resen
         match wait {
             Some(wait) if is_due || logged_wait != Some(discriminant(wait)) => {
                 let cause = one_line(&wait.to_string());
-                bar.suspend(|| warn!(target: LOG, resend = id, pending, cause, "resend is waiting"));
+                bar.suspend(|| warn!(resend = id, pending, cause, "resend is waiting"));
                 logged_wait = Some(discriminant(wait));
             }
-            None if is_due && bar.is_hidden() => info!(target: LOG, resend = id, pending, "resend in progress"),
+            None if is_due && bar.is_hidden() => info!(resend = id, pending, "resend in progress"),
             _ => return,
         }
         logged_at = Instant::now();

@@ -25,9 +25,6 @@ use crate::transport::kafka::group::{COORDINATOR_TIMEOUT, Committed, Group};
 use crate::transport::kafka::secrets::Secrets;
 use crate::transport::kafka::settings::{Cluster, Subscription};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::kafka::receiver::member";
-
 /// The limits of one statement. No further record joins one of this size.
 const MAX_RECORDS: usize = 500;
 const MAX_BYTES: usize = 1 << 20;
@@ -231,7 +228,7 @@ impl Member {
         let stable = look_up(&self.consumer, &stalled, Offset::End).map_err(|error| self.context.explain(&error))?;
         if let Some(((topic, partition), &offset)) = stable.iter().find(|(it, end)| behind.get(it) >= Some(end)) {
             let (topic, partition) = (topic.as_str(), *partition);
-            repeated!(target: LOG, OPEN, warn, topic, partition, offset, "records wait behind another producer's open transaction");
+            repeated!(OPEN, warn, topic, partition, offset, "records wait behind another producer's open transaction");
         }
         Ok(())
     }
@@ -349,7 +346,7 @@ impl Member {
         let partitions = list(self.committed.keys().map(|partition| (partition, Offset::Invalid)));
         let found = Group::offsets(&self.consumer, &partitions, COORDINATOR_TIMEOUT);
         if self.read_committed(&found.map_err(|error| self.context.explain(&error))?).len() < self.committed.len() {
-            tracing::warn!(target: LOG, group = self.group.name, "the group's offsets were deleted; rejoining");
+            tracing::warn!(group = self.group.name, "the group's offsets were deleted; rejoining");
             self.state = State::Stale;
         }
         Ok(self.state != State::Stale)

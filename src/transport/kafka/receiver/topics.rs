@@ -18,9 +18,6 @@ use crate::transport::kafka::fault::Fault;
 use crate::transport::kafka::secrets::Secrets;
 use crate::transport::kafka::settings::Subscription;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::kafka::receiver::topics";
-
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) type Partitions = BTreeSet<Partition>;
@@ -63,7 +60,7 @@ impl Topics {
     #[expect(clippy::disallowed_methods, reason = "a record's timestamp is never compared in SQL")]
     pub(super) fn offsets_at(&self, partitions: &Partitions, time: i64) -> Result<Offsets, Fault> {
         if !partitions.is_empty() && time > chrono::Utc::now().timestamp_millis() {
-            tracing::warn!(target: LOG, "--kafka-start-at is in the future; starting with the next record that is written");
+            tracing::warn!("--kafka-start-at is in the future; starting with the next record that is written");
         }
         let at = |offset| look_up(&self.client, partitions, offset).map_err(|error| self.context.explain(&error));
         // The end is read first, so that a record that arrives between the two is not skipped.

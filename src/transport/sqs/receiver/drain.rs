@@ -7,9 +7,6 @@ use tokio::time::Instant;
 
 use super::queue::QueueCounts;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::inbox::receiver::drain";
-
 pub(super) struct Drain {
     counter_lag: Duration,
     /// When the queue first looked empty. Later messages do not reset it, or a drain beside
@@ -29,7 +26,7 @@ impl Drain {
         }
         if self.first_empty.is_none() && !self.counter_lag.is_zero() {
             let wait = format_duration(self.counter_lag);
-            tracing::info!(target: LOG, %wait, "the queue looks empty; still receiving, because its message counts can lag");
+            tracing::info!(%wait, "the queue looks empty; still receiving, because its message counts can lag");
         }
         self.first_empty.get_or_insert_with(Instant::now).elapsed() >= self.counter_lag
     }

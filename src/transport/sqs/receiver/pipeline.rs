@@ -28,9 +28,6 @@ use crate::store::{Store, StoreError};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::receiver::pipeline";
-
 /// No further message joins a statement of this size. Connections keep buffers for their largest.
 const STATEMENT_BYTES: usize = 1 << 20;
 /// How long a stop may take, with its last polls, stores and deletes.
@@ -284,7 +281,7 @@ impl ReceivePipeline {
         if let Some(code) = codes.first() {
             metrics::receive_failed("delete");
             repeated!(
-                target: LOG, NOT_DELETED,
+                NOT_DELETED,
                 warn,
                 messages = codes.len(),
                 code,

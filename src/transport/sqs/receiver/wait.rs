@@ -5,9 +5,6 @@ use std::time::Duration;
 use humantime::format_duration;
 use tokio::time::Instant;
 
-/// The released log target.
-const LOG: &str = "ordered_outbox::inbox::receiver::wait";
-
 /// The maximum of SQS.
 const LONG: Duration = Duration::from_secs(20);
 pub(super) const SHORT: Duration = Duration::from_secs(1);
@@ -44,7 +41,7 @@ impl PollWait {
         if let Some(lasted) = self.cut_after.take() {
             let wait = Duration::from_secs(lasted.as_secs() / 2);
             self.shortened = Some((wait, Instant::now()));
-            tracing::info!(target: LOG, wait = %format_duration(wait), "a long poll was cut, perhaps by a proxy; shortening polls");
+            tracing::info!(wait = %format_duration(wait), "a long poll was cut, perhaps by a proxy; shortening polls");
         }
     }
 }
