@@ -72,8 +72,6 @@ mod wakeup;
 pub(crate) use background::maintain;
 pub(crate) use tasks::purge::purge;
 
-pub use crate::compat::dispatcher::*;
-
 /// Sends an outbox's committed messages to a publisher. Any number can run concurrently.
 #[derive(Debug)]
 pub struct Dispatcher<P> {

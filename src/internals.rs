@@ -4,18 +4,44 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension};
+pub use crate::dispatcher::claim::cursor::Cursor;
+pub use crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension, Look, QueueOf, Window};
 use crate::dispatcher::claim::runs::RunShare;
 use crate::dispatcher::claim::statements::{self, ClaimOptions};
 use crate::dispatcher::destination::policy::TypeSet;
+use crate::dispatcher::finalizer::statements as results;
+pub use crate::dispatcher::finalizer::statements::Finalized;
 pub use crate::dispatcher::finalizer::statements::Settlement;
-use crate::dispatcher::finalizer::statements::{self as results, Finalized};
+pub use crate::dispatcher::tasks::bounds::Survey;
+pub use crate::dispatcher::tasks::inversions::Inversions;
+pub use crate::dispatcher::tasks::listener::{Listener, News};
+pub use crate::dispatcher::tasks::parking::{Parked, Swept};
+pub use crate::dispatcher::tasks::purge::Purged;
 use crate::dispatcher::tasks::recovery;
+pub use crate::inbox::Receipt;
+pub use crate::inspect::history::{History, HistoryPart};
+pub use crate::inspect::lookup::Access;
+pub use crate::inspect::sample::{PastSample, Sample};
+pub use crate::inspect::show::{Contents, Original, Row};
+pub use crate::inspect::stats::{Failing, Stats};
+pub use crate::inspect::verify::found::{
+    Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified,
+};
 use crate::message::{Message, MessageId, Status};
-use crate::model::outcome::Verdict;
+pub use crate::model::check::Repairs;
+pub use crate::model::fingerprint::Fingerprint;
+pub use crate::model::outcome::Verdict;
 use crate::model::target::Death;
+pub use crate::operator::recover::{Recovered, Untried};
 use crate::operator::resolution::{self, Answer, AnswerError};
+pub use crate::registry::InTrouble;
+pub use crate::registry::agreement::check_route_conflicts;
+pub use crate::registry::lease::RouteConflict;
+pub use crate::schema::source::{NewSource, SourceError};
 use crate::store::{Session, Store, StoreError};
+pub use crate::telemetry::metrics;
+
+mod methods;
 
 /// The statements that `build.rs` composes, with positional parameters.
 pub mod sql {

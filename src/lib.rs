@@ -169,8 +169,8 @@
 //! * `kafka`: `KafkaPublisher`, and Kafka in that binary; the build needs `make` and the headers of OpenSSL
 //! * `opentelemetry`: a span for each attempt
 
-// Without the commands, some internals have no caller. The full build finds dead code.
-#![cfg_attr(not(feature = "console"), allow(dead_code, unused_imports))]
+// Some items serve only the commands or the tests. The full build finds dead code.
+#![cfg_attr(not(all(feature = "console", feature = "internals")), allow(dead_code, unused_imports, unreachable_pub))]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod binary;
@@ -183,18 +183,10 @@ pub mod service;
 mod validation;
 pub mod without_inbox;
 
-#[doc(hidden)]
-#[deprecated(since = "0.5.0", note = "use `without_inbox`")]
-pub mod consumer {
-    pub use crate::without_inbox::*;
-}
-
 #[cfg(feature = "dispatcher")]
 mod adopt;
 #[cfg(feature = "cli")]
 mod cli;
-#[cfg(feature = "dispatcher")]
-mod compat;
 #[cfg(feature = "console")]
 mod console;
 #[cfg(feature = "dispatcher")]
@@ -276,7 +268,6 @@ pub use cli::main as cli_main;
 #[cfg(feature = "dispatcher")]
 #[doc(inline)]
 pub use {
-    compat::root::*,
     dispatcher::{Dispatcher, DispatcherError, Summary},
     inbox::handler,
     model::check::{Check, State},

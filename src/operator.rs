@@ -55,8 +55,6 @@ pub use single::{Applied, Preview};
 pub use view::{Viewed, view};
 pub use wait::{Delay, NotSent, Waited, wait_until_sent};
 
-pub use crate::compat::operator::*;
-
 /// Sends done messages again: the code behind `outbox resend`.
 ///
 /// 1. Fill a [`Draft`](resend::Draft), and show its [`Preview`](resend::Preview).

@@ -43,8 +43,6 @@ pub mod kafka {
 #[cfg(feature = "kafka")]
 pub use kafka::KafkaPublisher;
 
-pub use crate::compat::publisher::*;
-
 /// An SQS queue URL, an SNS topic ARN, `kafka:TOPIC`, a webhook's name, or a name defined by a custom
 /// publisher. Each request goes to one destination.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

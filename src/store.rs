@@ -39,7 +39,6 @@ pub(crate) use login::{Address, is_refused};
 #[doc(hidden)]
 pub use session::Session;
 
-pub use crate::compat::store::*;
 #[doc(inline)]
 pub use {
     crate::inbox::Received,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ordered_outbox::backoff::Backoff;
+use ordered_outbox::config::Backoff;
 use ordered_outbox::publisher::SqsPublisher;
 use ordered_outbox::publisher::sqs::Routes;
 use ordered_outbox::{Dispatcher, DispatcherConfig, DispatcherError, Store, Summary};

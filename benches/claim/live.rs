@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ordered_outbox::internals::claim_live;
-use ordered_outbox::store::Look;
+use ordered_outbox::internals::{Look, claim_live};
 use ordered_outbox::{Store, internals};
 
 use bench_support::database::Database;

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use ordered_outbox::internals;
-use ordered_outbox::store::{Look, Position, Survey};
+use ordered_outbox::internals::{Look, Survey};
+use ordered_outbox::store::Position;
 use sqlx::PgConnection;
 
 use bench_support::database::{Database, execute};

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use ordered_outbox::dispatcher::Cursor;
-use ordered_outbox::internals::BrokerClaims;
-use ordered_outbox::store::{Claim, ClaimRequest, Look, Position, Session, Survey};
+use ordered_outbox::internals::{BrokerClaims, Claim, ClaimRequest, Cursor, Look, Survey};
+use ordered_outbox::store::{Position, Session};
 use ordered_outbox::{MessageId, internals};
 use sqlx::PgPool;
 use tokio::time::Instant;

@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use ordered_outbox::outcome::Outcome;
 use ordered_outbox::publisher::{Destination, Limits};
-use ordered_outbox::{Dispatcher, DispatcherConfig, Message, NewMessage, Publisher, enqueue};
+use ordered_outbox::{Dispatcher, DispatcherConfig, Message, NewMessage, Outcome, Publisher, enqueue};
 use rand::RngExt as _;
 use sqlx::PgPool;
 use tokio::sync::mpsc;

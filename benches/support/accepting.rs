@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ordered_outbox::outcome::Outcome;
 use ordered_outbox::publisher::{Destination, Limits};
-use ordered_outbox::{Message, Publisher};
+use ordered_outbox::{Message, Outcome, Publisher};
 use tokio_util::sync::CancellationToken;
 
 /// What one request to SQS can carry.

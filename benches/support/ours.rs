@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement};
-use ordered_outbox::outcome::Patience;
-use ordered_outbox::store::{ClaimRequest, Finalized, Look, Session};
+use ordered_outbox::config::Patience;
+use ordered_outbox::internals::{self, ClaimRequest, Finalized, Look, Settlement};
+use ordered_outbox::store::Session;
 use ordered_outbox::{DispatcherConfig, Message};
 
 use super::{BATCH, accepting};

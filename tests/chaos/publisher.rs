@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ordered_outbox::backoff::Backoff;
-use ordered_outbox::outcome::{Patience, Trouble};
+use ordered_outbox::config::{Backoff, Patience};
 use ordered_outbox::publisher::{Destination, Limits, RecordingPublisher};
-use ordered_outbox::{Dispatcher, DispatcherConfig, Message, MessageId, Outcome, Publisher, Summary};
+use ordered_outbox::{Dispatcher, DispatcherConfig, Message, MessageId, Outcome, Publisher, Summary, Trouble};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use test_support::{Database, eventually, rows, seed};

@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use comfy_table::{Table, presets};
-use ordered_outbox::store::Verified;
+use ordered_outbox::internals::Verified;
 use serde::Serialize;
 
 use crate::journal::by_kind;

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::internals::{self, Settlement, Verdict};
 use ordered_outbox::operator::{Action, Plan};
-use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::GateFilter;
 use ordered_outbox::{Message, Store};
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ordered_outbox::metrics::{CATALOG, Kind, Values};
+use ordered_outbox::internals::metrics::{CATALOG, Kind, Values};
 use tokio::net::TcpStream;
 
 use test_support::prometheus::OF_KAFKA;

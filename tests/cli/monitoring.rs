@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
-use ordered_outbox::metrics::{CATALOG, Kind};
+use ordered_outbox::internals::metrics::{CATALOG, Kind};
 use serde_json::Value;
 
 use test_support::prometheus::{DASHBOARDS, Folder, Prometheus, assert_every_panel_has_data, has, queries, read};

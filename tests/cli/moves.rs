@@ -1,6 +1,7 @@
 //! `outbox move`
 
-use ordered_outbox::store::{HoldKind, NewSource};
+use ordered_outbox::internals::NewSource;
+use ordered_outbox::store::HoldKind;
 use ordered_outbox::{MessageId, Store, internals};
 use serde_json::{Value, json};
 

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement};
-use ordered_outbox::outcome::Verdict;
+use ordered_outbox::internals::{self, Settlement, Verdict};
 use ordered_outbox::{State, enqueue_many};
 use serde_json::json;
 use sqlx::Row as _;

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement};
-use ordered_outbox::outcome::Verdict;
+use ordered_outbox::internals::{self, Settlement, Verdict};
 
 use test_support::program::{Outbox, die, filtered};
 use test_support::{Database, execute, expire_leases, request, seed};

@@ -2,7 +2,7 @@
 //! transaction outlives a crash.
 
 use ordered_outbox::Store;
-use ordered_outbox::store::News;
+use ordered_outbox::internals::News;
 use sqlx::Executor as _;
 
 use test_support::server::{Server, installed};

@@ -1,7 +1,7 @@
 //! An outbox, optionally with an inbox beside it, and a console on them.
 
 use ordered_outbox::Store;
-use ordered_outbox::fingerprint::Fingerprint;
+use ordered_outbox::internals::Fingerprint;
 use ordered_outbox::store::Login;
 use serde_json::json;
 use sqlx::AssertSqlSafe;

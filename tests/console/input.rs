@@ -1,6 +1,6 @@
 //! Markup, NUL and malformed input are harmless.
 
-use ordered_outbox::fingerprint::Fingerprint;
+use ordered_outbox::internals::Fingerprint;
 use ordered_outbox::{NewMessage, enqueue_many};
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! What an outbox's pages say about an inbox: losses, late arrivals, copies and holds.
 
 use ordered_outbox::Store;
-use ordered_outbox::fingerprint::Fingerprint;
+use ordered_outbox::internals::Fingerprint;
 use test_support::program::publish_heads;
 use test_support::seed;
 

@@ -5,13 +5,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use metrics_util::debugging::{DebugValue, DebuggingRecorder, Snapshotter};
-use ordered_outbox::backoff::Backoff;
-use ordered_outbox::outcome::{Patience, Trouble};
+use ordered_outbox::config::{Backoff, Patience};
 use ordered_outbox::publisher::{Destination, Limits};
 use ordered_outbox::store::HoldKind;
 use ordered_outbox::{
     Dispatcher, DispatcherConfig, DispatcherError, Message, MessageId, NewMessage, Outcome, Publisher, Store, Summary,
-    enqueue_many,
+    Trouble, enqueue_many,
 };
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;

@@ -5,12 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ordered_outbox::backoff::Backoff;
+use ordered_outbox::config::{Backoff, Patience};
 use ordered_outbox::operator::Action;
-use ordered_outbox::outcome::{Patience, Trouble};
 use ordered_outbox::publisher::sqs::{Routes, SqsPublisher};
 use ordered_outbox::publisher::{Destination, Limits, RecordingPublisher};
-use ordered_outbox::{Dispatcher, DispatcherConfig, Message, MessageId, Outcome, Publisher, Store, Summary};
+use ordered_outbox::{Dispatcher, DispatcherConfig, Message, MessageId, Outcome, Publisher, Store, Summary, Trouble};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 

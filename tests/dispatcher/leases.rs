@@ -7,11 +7,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use ordered_outbox::backoff::Backoff;
-use ordered_outbox::internals::{self, Settlement};
-use ordered_outbox::outcome::{Patience, Verdict};
+use ordered_outbox::config::{Backoff, Patience};
+use ordered_outbox::internals::{self, ClaimRequest, Finalized, Settlement, Verdict};
 use ordered_outbox::publisher::RecordingPublisher;
-use ordered_outbox::store::{ClaimRequest, Finalized};
 use ordered_outbox::{Dispatcher, DispatcherConfig, Message, MessageId, Outcome, Store};
 use tokio_util::sync::CancellationToken;
 

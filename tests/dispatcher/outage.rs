@@ -16,8 +16,7 @@ mod unsendable;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ordered_outbox::backoff::Backoff;
-use ordered_outbox::outcome::Patience;
+use ordered_outbox::config::{Backoff, Patience};
 use ordered_outbox::publisher::SqsPublisher;
 use ordered_outbox::publisher::sqs::Routes;
 use ordered_outbox::{Dispatcher, DispatcherConfig, DispatcherError, MessageId, Store, Summary};

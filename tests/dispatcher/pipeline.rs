@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ordered_outbox::backoff::Backoff;
+use ordered_outbox::config::{Backoff, Patience};
+use ordered_outbox::internals::ClaimRequest;
 use ordered_outbox::operator::Action;
-use ordered_outbox::outcome::{Patience, Trouble};
 use ordered_outbox::publisher::{Destination, Limits, RecordingPublisher};
-use ordered_outbox::store::{ClaimRequest, GateFilter, GateOrder};
+use ordered_outbox::store::{GateFilter, GateOrder};
 use ordered_outbox::{
-    Dispatcher, DispatcherConfig, DispatcherError, Message, MessageId, Outcome, Publisher, Store, Summary, internals,
+    Dispatcher, DispatcherConfig, DispatcherError, Message, MessageId, Outcome, Publisher, Store, Summary, Trouble,
+    internals,
 };
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use ordered_outbox::dispatcher::check_route_conflicts;
+use ordered_outbox::internals::{NewSource, SourceError, check_route_conflicts};
 use ordered_outbox::publisher::{Destination, Limits, RecordingPublisher};
-use ordered_outbox::store::{NewSource, SourceError};
 use ordered_outbox::{Dispatcher, DispatcherConfig, Message, Outcome, Publisher, State, Store};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

@@ -3,8 +3,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use ordered_outbox::internals::News;
 use ordered_outbox::operator::Action;
-use ordered_outbox::store::{HoldKind, News};
+use ordered_outbox::store::HoldKind;
 use ordered_outbox::{MessageId, Store};
 use test_support::{Database, Postgres, eventually, eventually_within, execute, kill, replacement, rows, seed};
 

@@ -45,11 +45,11 @@ pub(crate) fn code(text: &str) -> String {
 }
 
 /// What each module below `root` uses, by the files of modules.
-fn uses(root: &Path, except: &str) -> BTreeMap<Module, BTreeSet<Module>> {
+fn uses(root: &Path) -> BTreeMap<Module, BTreeSet<Module>> {
     let mut texts = BTreeMap::new();
     for (path, text) in sources(root) {
         let below = path.strip_prefix(root).unwrap().with_extension("");
-        if below.starts_with(except) || below.ends_with("preflight_tests") {
+        if below.ends_with("preflight_tests") {
             continue;
         }
         let module: Module = below.iter().map(|part| part.to_str().unwrap().to_owned()).collect();
@@ -101,8 +101,8 @@ fn circle(uses: &BTreeMap<Module, BTreeSet<Module>>) -> Option<Vec<String>> {
 
 #[test]
 fn no_files_import_each_other() {
-    for (root, except, least) in [("src", "compat", 100), ("examples/demo", "-", 15), ("benches/soak", "-", 3)] {
-        let uses = uses(Path::new(root), except);
+    for (root, least) in [("src", 100), ("examples/demo", 15), ("benches/soak", 3)] {
+        let uses = uses(Path::new(root));
         let arrows: usize = uses.values().map(BTreeSet::len).sum();
         assert!(arrows >= least, "{root}: only {arrows} uses were found");
         assert_eq!(circle(&uses), None, "{root}");

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use std::fs::read_to_string;
 
 use clap::{Arg, Command};
+use ordered_outbox::internals::metrics::{CATALOG, Family, Kind, Label, Values};
 use ordered_outbox::internals::{aws_error_class, command_line, gate_kinds, kafka_error_class};
-use ordered_outbox::metrics::{CATALOG, Family, Kind, Label, Values};
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::types::RDKafkaRespErr;
 

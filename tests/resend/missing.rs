@@ -1,7 +1,7 @@
 //! `resend missing` publishes the originals.
 
-use ordered_outbox::outcome::{Outcome, Trouble};
 use ordered_outbox::publisher::RecordingPublisher;
+use ordered_outbox::{Outcome, Trouble};
 use test_support::queue::{Queue, Received};
 
 use crate::fixture::{SENT_AN_HOUR_AGO, Shop, to};

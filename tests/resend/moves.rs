@@ -1,7 +1,7 @@
 //! A backfill of an aggregate that has moved between shards.
 
+use ordered_outbox::internals::NewSource;
 use ordered_outbox::operator::resend::Purpose;
-use ordered_outbox::store::NewSource;
 use test_support::program::{Outbox, Ran};
 use test_support::queue::Queue;
 

@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::internals::{self, ClaimRequest, Finalized, Settlement, Verdict};
 use ordered_outbox::operator::{Action, OperatorError};
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{
-    Answer, AnswerError, AuditFilter, ClaimRequest, Finalized, GateFilter, HoldKind, NewContents, Overtaken, Replaced,
-};
+use ordered_outbox::store::{Answer, AnswerError, AuditFilter, GateFilter, HoldKind, NewContents, Overtaken, Replaced};
 use ordered_outbox::{MessageId, Status, Store};
 use serde_json::{Value, json};
 use sqlx::PgConnection;

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement, sql};
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::Survey;
+use ordered_outbox::internals::{self, Settlement, Survey, Verdict, sql};
 use ordered_outbox::{MessageId, Store};
 
 use test_support::{Database, Postgres, execute, ids, insert_unguarded, request, seed};

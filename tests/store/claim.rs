@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use ordered_outbox::internals::{self, Settlement, sql};
+use ordered_outbox::internals::{self, ClaimRequest, Finalized, Settlement, Verdict, sql};
 use ordered_outbox::operator::Action;
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{ClaimRequest, Finalized};
 use ordered_outbox::{Message, MessageId, Store};
 use sqlx::{Connection as _, Row as _};
 

@@ -1,6 +1,6 @@
 //! `Session::extend` claims only what directly follows a lane (P2, P3).
 
-use ordered_outbox::store::{ClaimRequest, Extension};
+use ordered_outbox::internals::{ClaimRequest, Extension};
 use ordered_outbox::{MessageId, internals};
 
 use test_support::{Database, Postgres, execute, ids, request, seed};

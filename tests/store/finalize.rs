@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::internals::{self, Finalized, Settlement, Verdict};
 use ordered_outbox::operator::{Action, OperatorError};
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{AnswerError, Finalized, GateFilter, GateOrder};
+use ordered_outbox::store::{AnswerError, GateFilter, GateOrder};
 use ordered_outbox::{Message, Status, Store};
 
 use test_support::{self, Database, execute, expire_leases, ids, make_due, request, rows, seed};
@@ -92,7 +91,7 @@ async fn concurrent_finalizers_are_fenced_without_deadlock() {
     let store = database.store().await;
     let names: Vec<_> = (0..200).map(|n| format!("order-{n}")).collect();
     seed(&store, &names.iter().map(|name| (name.as_str(), "e")).collect::<Vec<_>>()).await;
-    let request = ordered_outbox::store::ClaimRequest { batch_size: 200, ..request("w", 200) };
+    let request = ordered_outbox::internals::ClaimRequest { batch_size: 200, ..request("w", 200) };
     let stale: Vec<_> = internals::claim(&store, &request).await.unwrap().messages.iter().map(done).collect();
     for _ in 0..10 {
         expire_leases(&store).await;

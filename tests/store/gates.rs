@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ordered_outbox::fingerprint::Fingerprint;
+use ordered_outbox::internals::Fingerprint;
 use ordered_outbox::store::{GateFilter, GateOrder};
 use ordered_outbox::{MessageId, NewMessage, Store, enqueue};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ordered_outbox::store::{History, HistoryPart};
+use ordered_outbox::internals::{History, HistoryPart};
 use ordered_outbox::{MessageId, Store};
 
 use test_support::{Database, Postgres, eventually, execute, insert, migrate_to, seed};

@@ -1,10 +1,9 @@
 //! Holds pause an aggregate, an aggregate type or a queue; answers are on record.
 
-use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::internals::{self, ClaimRequest, QueueOf, Settlement, Verdict};
 use ordered_outbox::operator::Action;
-use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::HoldKind::{Aggregate, AggregateType, Queue};
-use ordered_outbox::store::{Answered, AuditFilter, ClaimRequest, QueueOf};
+use ordered_outbox::store::{Answered, AuditFilter};
 use ordered_outbox::{MessageId, NewMessage, Store, enqueue};
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! A message that was committed after a later one of its aggregate had been sent.
 
-use ordered_outbox::store::{ClaimRequest, Inversions};
+use ordered_outbox::internals::{ClaimRequest, Inversions};
 use ordered_outbox::{MessageId, Store, internals};
 
 use test_support::queue::Queue;

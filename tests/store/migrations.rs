@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::internals::{self, Finalized, Settlement, Verdict};
 use ordered_outbox::migrate::{self, MigrateError, Migrated, SchemaError};
 use ordered_outbox::operator::Action;
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{Finalized, GateFilter, GateOrder};
+use ordered_outbox::store::{GateFilter, GateOrder};
 use ordered_outbox::{State, Store, without_inbox};
 use sqlx::{Column as _, Executor as _, Row as _, SqlSafeStr as _, TypeInfo as _};
 

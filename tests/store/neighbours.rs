@@ -1,7 +1,8 @@
 //! Outboxes in one database neither wake nor block each other.
 
 use ordered_outbox::Store;
-use ordered_outbox::store::{HoldKind, News};
+use ordered_outbox::internals::News;
+use ordered_outbox::store::HoldKind;
 use sqlx::postgres::PgListener;
 
 use test_support::{Database, Postgres, execute, seed};

@@ -13,9 +13,7 @@ mod windows;
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement};
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{ClaimRequest, Finalized};
+use ordered_outbox::internals::{self, ClaimRequest, Finalized, Settlement, Verdict};
 use ordered_outbox::{Message, MessageId, Store};
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 

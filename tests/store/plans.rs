@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ordered_outbox::internals::sql;
-use ordered_outbox::store::{ClaimRequest, Look};
+use ordered_outbox::internals::{ClaimRequest, Look, sql};
 use ordered_outbox::{Store, internals};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection};

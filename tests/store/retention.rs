@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::internals::{self, Finalized, Settlement, Verdict};
 use ordered_outbox::operator::{Action, OperatorError};
-use ordered_outbox::outcome::Verdict;
 use ordered_outbox::publisher::RecordingPublisher;
-use ordered_outbox::store::{AnswerError, Finalized, Overtaken};
+use ordered_outbox::store::{AnswerError, Overtaken};
 use ordered_outbox::{Dispatcher, DispatcherConfig, DispatcherError, Store, Summary};
 use test_support::{Database, Postgres, eventually, execute, expire_leases, kill, replacement, request, rows, seed};
 use tokio::task::JoinHandle;

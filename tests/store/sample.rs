@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use ordered_outbox::store::Sample;
+use ordered_outbox::internals::Sample;
 use ordered_outbox::{Store, internals};
 use sqlx::AssertSqlSafe;
 

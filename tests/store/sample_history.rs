@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ordered_outbox::Store;
-use ordered_outbox::store::PastSample;
+use ordered_outbox::internals::PastSample;
 use sqlx::AssertSqlSafe;
 
 use test_support::{Database, Postgres, execute, kill, seed};

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::internals::{self, ClaimRequest, Extension, Finalized, Finding, Settlement, Verdict, Verified};
 use ordered_outbox::operator::Action;
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{ClaimRequest, Extension, Finalized, Finding, HoldKind, Verified};
+use ordered_outbox::store::HoldKind;
 use ordered_outbox::{Message, MessageId, Store};
 
 use test_support::{Database, Postgres, execute, expire_leases, insert_unguarded, kill, request, seed};

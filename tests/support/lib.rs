@@ -30,10 +30,9 @@ pub use wait::{eventually, eventually_within};
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::internals::{self, ClaimRequest, Look, Settlement, Verdict};
 use ordered_outbox::operator::Action;
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{ClaimRequest, Look, NewContents};
+use ordered_outbox::store::NewContents;
 use ordered_outbox::{Message, MessageId, NewMessage, Store, enqueue_many};
 use sqlx::PgConnection;
 

@@ -5,8 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::LazyLock;
 
-use ordered_outbox::internals::{self, Settlement};
-use ordered_outbox::outcome::Verdict;
+use ordered_outbox::internals::{self, Settlement, Verdict};
 use ordered_outbox::{MessageId, Store};
 
 use super::alone::share_machine;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ordered_outbox::outcome::Patience;
+use ordered_outbox::config::Patience;
 use ordered_outbox::{DispatcherConfig, MessageId, NewMessage, enqueue_many};
 use proptest::prelude::*;
 use proptest::test_runner::{RngSeed, TestRunner};

@@ -4,9 +4,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use ordered_outbox::Publisher as _;
-use ordered_outbox::internals::{self, Settlement};
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::Finalized;
+use ordered_outbox::internals::{self, Finalized, Settlement, Verdict};
 
 use super::{Outbox, QUEUE, quick};
 use test_support::{eventually, expire_leases, ids, request, rows};

@@ -1,6 +1,6 @@
 //! Changes to the schema are found, and repaired where that is safe.
 
-use ordered_outbox::check::Repairs;
+use ordered_outbox::internals::Repairs;
 use ordered_outbox::{Check, State, Store};
 use sqlx::Executor as _;
 

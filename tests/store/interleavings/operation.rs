@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement, claim_for_handler, claim_live};
-use ordered_outbox::operator::{Action, OperatorError};
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{
-    Answer, AnswerError, ClaimRequest, Extension, Finalized, HoldError, HoldKind, Look, NewContents, Repair,
+use ordered_outbox::internals::{
+    self, ClaimRequest, Extension, Finalized, Look, Settlement, Verdict, claim_for_handler, claim_live,
 };
+use ordered_outbox::operator::{Action, OperatorError};
+use ordered_outbox::store::{Answer, AnswerError, HoldError, HoldKind, NewContents, Repair};
 use ordered_outbox::{Message, MessageId, Store};
 use test_support::{LEASE, request, seed};
 

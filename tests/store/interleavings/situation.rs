@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Settlement};
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{ClaimRequest, Finalized, HoldKind};
+use ordered_outbox::internals::{self, ClaimRequest, Finalized, Settlement, Verdict};
+use ordered_outbox::store::HoldKind;
 use ordered_outbox::{Message, Store};
 
 use super::operation::Subject;

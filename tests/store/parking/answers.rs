@@ -1,10 +1,8 @@
 //! A person's answer to a gate, and a parker at it.
 
 use ordered_outbox::Store;
-use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::internals::{self, Finalized, Settlement, Verdict};
 use ordered_outbox::operator::Action;
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::Finalized;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{Connection as _, Executor as _};
 

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use ordered_outbox::Store;
-use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::internals::{self, Finalized, Settlement, Verdict};
 use ordered_outbox::operator::Action;
-use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::Finalized;
 use sqlx::Connection as _;
 use test_support::{Postgres, execute, expire_leases, ids, replacement, rows, seed};
 
@@ -355,8 +353,8 @@ async fn only_the_verdict_done_on_the_last_of_a_lane_needs_the_next_row() {
     let mut person = connect(&database).await;
     let mut forgotten = person.begin().await.unwrap();
     sqlx::query("SELECT FROM outbox WHERE id IN (2, 4, 6) FOR UPDATE").execute(&mut *forgotten).await.unwrap();
-    let backoff = ordered_outbox::outcome::Verdict::Backoff { delay: Duration::ZERO, error: "x".into() };
-    let dead = ordered_outbox::outcome::Verdict::Dead { error: "x".into() };
+    let backoff = ordered_outbox::internals::Verdict::Backoff { delay: Duration::ZERO, error: "x".into() };
+    let dead = ordered_outbox::internals::Verdict::Dead { error: "x".into() };
     let verdicts = [done(a).ending_lane(false), Settlement::tried(b, backoff), Settlement::tried(c, dead)];
     assert_eq!(internals::finalize(&store, &verdicts).await.unwrap(), [Finalized::Finalized; 3]);
     forgotten.rollback().await.unwrap();
@@ -471,7 +469,7 @@ async fn maintenance_statements_do_not_wait_for_each_other() {
             assert_eq!(finalize(&store, done(message)).await, Finalized::Finalized);
         }
         let [a2, b2] = &claim(&store).await[..] else { panic!() };
-        let dead = ordered_outbox::outcome::Verdict::Dead { error: "broken".into() };
+        let dead = ordered_outbox::internals::Verdict::Dead { error: "broken".into() };
         assert_eq!(finalize(&store, Settlement::tried(b2, dead)).await, Finalized::Finalized);
 
         let mut purger = connect(&database).await;

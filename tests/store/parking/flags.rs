@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use ordered_outbox::backoff::Backoff;
-use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::config::{Backoff, Patience};
+use ordered_outbox::internals::{self, ClaimRequest, Finalized, Look, Settlement, Verdict};
 use ordered_outbox::operator::Action;
-use ordered_outbox::outcome::{Patience, Verdict};
 use ordered_outbox::publisher::RecordingPublisher;
-use ordered_outbox::store::{ClaimRequest, Finalized, Look};
 use ordered_outbox::{Dispatcher, DispatcherConfig, MessageId, Outcome, Store, Summary};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

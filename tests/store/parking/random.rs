@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ordered_outbox::backoff::Backoff;
+use ordered_outbox::config::{Backoff, Patience};
 use ordered_outbox::operator::Action;
-use ordered_outbox::outcome::Patience;
 use ordered_outbox::publisher::RecordingPublisher;
 use ordered_outbox::store::{GateFilter, GateOrder};
 use ordered_outbox::{Dispatcher, DispatcherConfig, MessageId, Outcome, Store, Trouble, enqueue_many};
