@@ -43,7 +43,7 @@ pub use session::Session;
 pub use {
     crate::inbox::Received,
     crate::inspect::audit::{Answered, AuditFilter},
-    crate::inspect::gates::{Gate, GateFilter, GateGroup, GateOrder},
+    crate::inspect::gates::{Gate, GateFilter, GateOrder},
     crate::inspect::show::{Head, HeldBy},
     crate::model::target::{Death, HoldKind},
     crate::operator::hold::{Hold, HoldError},

@@ -9,9 +9,8 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use super::commands::{
-    acknowledge, adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, moves, purge,
-    reconcile, recover, repartition, replace, resend, restore, retry, show, skip, source, stop_waiting, unhold, unskip,
-    verify,
+    acknowledge, adopt, audit, blocked, check, consumer, enqueue, erase, history, hold, holds, moves, purge, reconcile,
+    recover, repartition, replace, resend, restore, retry, show, skip, source, stop_waiting, unhold, unskip, verify,
 };
 use super::help;
 use super::output::LogFormat;
@@ -118,9 +117,6 @@ pub(crate) enum Command {
     Console(crate::cli::commands::console::ConsoleArgs),
     /// List aggregates whose head is dead, keeps failing, is deferred, is held or has no route
     Blocked(blocked::BlockedArgs),
-    /// List gates (dead messages that block their aggregate); superseded by `outbox blocked --dead`
-    #[command(hide = true)]
-    Gates(gates::GatesArgs),
     /// Show one message, its history, and what blocks it
     Show(show::ShowArgs),
     /// List an aggregate's messages in order, with the state of each

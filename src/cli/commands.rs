@@ -12,7 +12,6 @@ pub(super) mod consumer;
 pub(super) mod dev;
 pub(super) mod enqueue;
 pub(super) mod erase;
-pub(super) mod gates;
 pub(super) mod history;
 pub(super) mod hold;
 pub(super) mod holds;

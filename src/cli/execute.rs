@@ -2,8 +2,8 @@
 
 use super::args::Command;
 use super::commands::{
-    acknowledge, adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves,
-    purge, reconcile, recover, repartition, replace, resend, restore, retry, run, service, show, skip, source, status,
+    acknowledge, adopt, audit, blocked, check, consumer, enqueue, erase, history, hold, holds, migrate, moves, purge,
+    reconcile, recover, repartition, replace, resend, restore, retry, run, service, show, skip, source, status,
     stop_waiting, unhold, unskip, verify,
 };
 use super::output::Output;
@@ -35,7 +35,6 @@ pub(super) async fn execute(command: Command, system: &System, output: Output) -
         // These only read, so they cover every selected part.
         Command::Status => Box::pin(status::execute(system, output)).await,
         Command::Blocked(args) => Box::pin(blocked::execute(args, system, output)).await,
-        Command::Gates(args) => system.each(on.all(&args), output, gates::execute).await,
         Command::Holds(args) => system.each(on.all(&args), output, holds::execute).await,
         Command::Audit(args) => system.one_or_each(on.all(&args), output, audit::execute).await,
         Command::Verify(args) => system.one_or_each(on.all(&args), output, verify::execute).await,

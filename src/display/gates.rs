@@ -24,13 +24,9 @@ pub(crate) fn error_cell(kinds: impl IntoIterator<Item = GateKind>, error: &str,
     }
 }
 
-/// A paragraph for each kind in a list that needs a decision. Its only command looks at a message.
+/// A paragraph for each kind in a list that needs a decision. Its only command looks at a message. The waits for a
+/// predecessor are left out, because the list is followed by them.
 pub(crate) fn explanations(kinds: &KindCounts) -> impl Iterator<Item = String> {
-    kinds.needing_decision().map(explanation)
-}
-
-/// The same for a list that is followed by its waits, which say more than their kind does.
-pub(crate) fn explanations_without_waits(kinds: &KindCounts) -> impl Iterator<Item = String> {
     kinds.needing_decision().filter(|(kind, _)| *kind != GateKind::MissingPredecessor).map(explanation)
 }
 

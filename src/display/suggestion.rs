@@ -70,14 +70,14 @@ mod tests {
     #[test]
     fn a_command_gets_the_options_and_the_selection() {
         assert_eq!(
-            complete("outbox x: run `outbox gates`"),
-            "outbox x: run `outbox --config=a --database-url-file=u --schema=b gates`"
+            complete("outbox x: run `outbox holds`"),
+            "outbox x: run `outbox --config=a --database-url-file=u --schema=b holds`"
         );
     }
 
     #[test]
     fn a_command_for_another_schema_keeps_it() {
-        assert_eq!(complete("`outbox gates --schema c`"), "`outbox --config=a --database-url-file=u gates --schema c`");
+        assert_eq!(complete("`outbox holds --schema c`"), "`outbox --config=a --database-url-file=u holds --schema c`");
     }
 
     #[test]

@@ -95,7 +95,7 @@ pub(crate) struct Blocked {
     pub(crate) event_type: String,
     /// The same while a message is retried and after it has died.
     pub(crate) cause: Arc<Fingerprint>,
-    /// A gate's fingerprint in `outbox gates`, which includes how it died.
+    /// A gate's fingerprint, which includes how it died.
     gate_fingerprint: Option<Arc<Fingerprint>>,
     pub(crate) created_at: DateTime<Utc>,
     /// When it first became due. If it is scheduled, when a message behind it did.
@@ -118,7 +118,7 @@ impl Blocked {
         matches!(self.state, HeadState::Dead | HeadState::Deferred | HeadState::Failing)
     }
 
-    /// Its fingerprint in `outbox gates`, if it is dead.
+    /// The fingerprint of its whole error, if it is dead.
     pub(crate) fn fingerprint(&self) -> Option<&Fingerprint> {
         (self.state == HeadState::Dead).then(|| &**self.gate_fingerprint.as_ref().unwrap_or(&self.cause))
     }

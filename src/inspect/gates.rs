@@ -1,12 +1,11 @@
 //! Gates: the dead heads, why they died, and what waits behind them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
-use super::gate_kinds::{KindCounts, gate_kinds};
 use super::withheld::Withheld;
 use crate::inbox;
 use crate::inbox::effects::STEP;
@@ -46,27 +45,6 @@ pub struct Gate {
     pub waiting: i64,
     /// Age in seconds of the first of them.
     pub oldest_waiting_seconds: Option<f64>,
-}
-
-/// Gates whose errors have one fingerprint.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct GateGroup {
-    /// The shared [`Gate::fingerprint`].
-    pub fingerprint: String,
-    /// What the errors have in common.
-    pub text: String,
-    /// How many gates.
-    pub gates: u64,
-    /// Unfinished messages behind these gates, capped at 1,000 per gate.
-    pub waiting: i64,
-    /// How many gates of each event type.
-    pub event_types: BTreeMap<String, u64>,
-    /// Age in seconds of the oldest gate.
-    pub oldest_seconds: f64,
-    /// The first of them, by id.
-    pub sample_id: MessageId,
-    /// Its full error message.
-    pub sample_error: Option<String>,
 }
 
 /// Selects gates. All fields that are set must match.
@@ -192,56 +170,6 @@ pub(crate) async fn gates(
     let heads: Vec<_> = first.into_values().collect();
     let waiting = waiting(store, ids(&heads), i64::MAX).await?;
     Ok(heads.into_iter().map(|head| head.with(&waiting)).collect())
-}
-
-/// The gates that match the filter, grouped by fingerprint, the largest group first.
-pub(crate) async fn gate_groups(store: &Store, filter: &GateFilter) -> Result<Vec<GateGroup>, StoreError> {
-    Ok(groups_with_kinds(store, filter).await?.into_iter().map(|it| it.group).collect())
-}
-
-/// A [`GateGroup`], which is released and cannot grow, and the kinds of its gates.
-#[derive(Serialize)]
-pub(crate) struct GroupWithKinds {
-    #[serde(flatten)]
-    pub(crate) group: GateGroup,
-    pub(crate) kinds: KindCounts,
-}
-
-/// Like [`gate_groups`], with the kinds of each group's gates.
-pub(crate) async fn groups_with_kinds(store: &Store, filter: &GateFilter) -> Result<Vec<GroupWithKinds>, StoreError> {
-    let mut groups = BTreeMap::<Fingerprint, GroupWithKinds>::new();
-    let mut after = 0;
-
-    while let Some(heads) = dead_heads(store, filter, false, PAGE, &mut after).await? {
-        let waiting = waiting(store, ids(&heads), MOST_COUNTED).await?;
-        let all_kinds = gate_kinds(store, &ids(&heads)).await?;
-        for head in heads {
-            let id = head.death.id;
-            let GroupWithKinds { group, kinds } = groups.entry(head.fingerprint).or_insert_with_key(|fingerprint| {
-                let group = GateGroup {
-                    fingerprint: fingerprint.key(),
-                    text: fingerprint.text().to_owned(),
-                    gates: 0,
-                    waiting: 0,
-                    event_types: BTreeMap::new(),
-                    oldest_seconds: 0.0,
-                    sample_id: id,
-                    sample_error: head.last_error,
-                };
-                GroupWithKinds { group, kinds: KindCounts::default() }
-            });
-
-            group.gates += 1;
-            group.waiting += waiting.get(&id).map_or(0, |waiting| waiting.rows);
-            *group.event_types.entry(head.event_type).or_default() += 1;
-            group.oldest_seconds = group.oldest_seconds.max(head.age_seconds);
-            kinds.add(all_kinds.main(id), id);
-        }
-    }
-
-    let mut groups: Vec<_> = groups.into_values().collect();
-    groups.sort_by_key(|it| (std::cmp::Reverse(it.group.gates), it.group.sample_id));
-    Ok(groups)
 }
 
 /// The gates that match the filter, by ascending id, as a bulk action selects them.

@@ -21,8 +21,6 @@ pub struct HistoryPart {
     pub since: Option<Duration>,
     /// Most messages; the newest are taken.
     pub limit: u32,
-    /// Ignored; kept for compatibility.
-    pub within: Duration,
 }
 
 /// A part of the history of one aggregate.

@@ -10,8 +10,8 @@ use super::{
 use crate::message::MessageId;
 use crate::model::check::Check;
 use crate::store::{
-    Answered, AuditFilter, Death, Gate, GateFilter, GateGroup, GateOrder, Head, Hold, HoldError, HoldKind, Overtaken,
-    Position, Replaced, Session, Store, StoreError,
+    Answered, AuditFilter, Death, Gate, GateFilter, GateOrder, Head, Hold, HoldError, HoldKind, Overtaken, Position,
+    Replaced, Session, Store, StoreError,
 };
 use crate::without_inbox::{self, Assignment, LateMessage, Refusal, Resolution};
 use crate::{dispatcher, inbox, inspect, operator, registry, resend, schema};
@@ -30,7 +30,6 @@ macro_rules! forward {
 
 forward! {
     gates(filter: &GateFilter, order: GateOrder, limit: u32) -> Result<Vec<Gate>, StoreError> = inspect::gates;
-    gate_groups(filter: &GateFilter) -> Result<Vec<GateGroup>, StoreError> = inspect::gates;
     deaths(filter: &GateFilter) -> Result<Vec<Death>, StoreError> = inspect::gates;
     history(aggregate_id: &str, part: HistoryPart) -> Result<History, StoreError> = inspect::history;
     access() -> Result<Access, StoreError> = inspect::lookup;

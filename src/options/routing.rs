@@ -23,7 +23,7 @@ const UNSEPARATED: &str = "routes are separated by commas; if this is one URL, p
 #[command(next_help_heading = "Destinations (choose one)")]
 pub(crate) struct RoutingArgs {
     /// Send all messages to this SQS FIFO queue URL, SNS FIFO topic ARN, kafka:TOPIC or inbox:SCHEMA
-    #[arg(long, visible_alias = "destination", alias = "topic-arn", value_name = "URL")]
+    #[arg(long, visible_alias = "destination", value_name = "URL")]
     #[arg(env = "OUTBOX_QUEUE_URL", hide_env_values = true, value_parser = place, action = clap::ArgAction::Set)]
     // A receiver accepts several.
     queue_url: Vec<String>,
@@ -338,9 +338,9 @@ mod tests {
         let both = BTreeMap::from([("order".to_owned(), topic.to_owned()), ("refund".to_owned(), order.clone())]);
         let list = format!("order={topic}, refund=https://sqs/1/orders.fifo");
         assert_eq!(read(&["--route".to_owned(), list]), Routes::ByAggregateType(both));
-        assert_eq!(read(&["--topic-arn".to_owned(), format!("\"{topic}\"")]), Routes::All(topic.to_owned()));
+        assert_eq!(read(&["--destination".to_owned(), format!("\"{topic}\"")]), Routes::All(topic.to_owned()));
         for url in ["https://sqs/1/orders.fifo/", " \"https://sqs/1/orders.fifo\" "] {
-            for option in ["--destination", "--queue-url", "--topic-arn"] {
+            for option in ["--destination", "--queue-url"] {
                 assert_eq!(read(&[option.to_owned(), url.to_owned()]), Routes::All(order.clone()), "{url}");
             }
         }

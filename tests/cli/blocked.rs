@@ -125,7 +125,7 @@ async fn holds_of_each_kind_block_their_heads() {
         ("a", &all[..1]),
         ("--aggregate-type order", &all),
         ("--destination orders.fifo", &all),
-        ("--queue orders.fifo", &all),
+        ("--destination orders.fifo", &all),
     ] {
         shop.ok(&format!("hold {target} --in-advance --reason=audit"));
         assert_eq!(shop.blocked(), held, "{target}");
@@ -153,15 +153,6 @@ async fn dead_and_failing_heads_share_their_cause() {
     assert_eq!(
         causes.as_array().unwrap().iter().map(summary).collect::<Vec<_>>(),
         [json!(["ledger * is closed", {"dead": 1, "failing": 1}, 1]), json!(["no tax rate", {"failing": 1}, 0])]
-    );
-}
-
-#[tokio::test]
-async fn gates_does_not_claim_that_all_is_well() {
-    let shop = Shop::failing().await;
-    assert_eq!(
-        shop.run("gates", "").stdout,
-        "no gates\n\nblocked by a message that is not dead: 3; see `outbox blocked`\n"
     );
 }
 
@@ -359,14 +350,6 @@ async fn an_error_in_place_of_its_cause_names_the_key() {
 }
 
 #[tokio::test]
-async fn a_part_of_a_fingerprint_names_the_key() {
-    let shop = gated_by("retries exhausted after 3 attempts: timeout").await;
-    let key = shop.ok("gates")["gates"][0]["fingerprint"].as_str().unwrap().to_owned();
-    let ran = shop.run("gates --fingerprint timeout", "");
-    assert!(ran.code == 0 && ran.stdout.contains(&format!("--fingerprint {key}")), "{ran}");
-}
-
-#[tokio::test]
 async fn an_unknown_cause_is_named() {
     let shop = gated_by("customer 17 is unknown").await;
     for typed in ["timeout", "17", "0123abcd"] {
@@ -388,20 +371,17 @@ async fn partly_dead() -> Shop {
 }
 
 #[tokio::test]
-async fn dead_lists_all_that_gates_does() {
+async fn dead_lists_only_gates_with_all_that_waits_behind_them() {
     let shop = partly_dead().await;
     execute(&shop.store, "SELECT outbox_enqueue('order', 'a', 'Noted', '{}') FROM generate_series(1, 1000)").await;
     let heads = shop.ok("blocked --dead")["blocked"].take();
-    let gate = shop.ok("gates")["gates"][0].take();
     assert_eq!(heads.as_array().unwrap().len(), 1);
-    for key in ["id", "kind", "attempts", "last_error", "waiting"] {
-        assert_eq!(heads[0][key], gate[key], "{key}");
-    }
+    assert!(heads[0]["id"] == 1 && heads[0]["waiting"].as_i64().unwrap() > 1000, "{heads}");
     assert!(heads[0]["oldest_waiting_seconds"].is_number());
 
     let cause = shop.ok("blocked --dead --by-cause")["causes"][0].take();
     assert_eq!(cause["aggregates_by_event_type"], json!({ "Paid": 1 }));
-    assert_eq!(cause["sample_error"], gate["last_error"]);
+    assert_eq!(cause["sample_error"], heads[0]["last_error"]);
     assert!(shop.ok("status")["blocked_causes"][0].get("sample_error").is_none());
 }
 
@@ -436,4 +416,29 @@ async fn every_sort_order_has_pages() {
         assert_eq!(heads.map(|head| head["id"].as_i64().unwrap()).collect::<Vec<_>>(), ids, "{sort}");
     }
     assert_eq!(shop.run("blocked --sort widest --after 2", "").code, 2);
+}
+
+#[test]
+fn a_page_that_cannot_exist_is_bad_usage() {
+    for (options, problem) in [
+        ("--limit=0", "0 is not in 1..=10000"),
+        ("--limit=10001", "10001 is not in 1..=10000"),
+        ("--after=3:x", "use the cursor from the previous page"),
+        ("--after=3:4", "is a cursor for another sort order"),
+        ("--after=3 --sort=widest", "is a cursor for another sort order"),
+        ("--by-cause --after=3", "cannot be used with"),
+        ("--older-than=yesterday", "expected a number and a unit"),
+    ] {
+        let ran = Outbox::new().run(&format!("blocked {options}").split(' ').collect::<Vec<_>>());
+        assert!(ran.code == 2 && ran.stderr.contains(problem), "{options}: {ran}");
+    }
+}
+
+#[tokio::test]
+async fn an_error_cannot_control_the_terminal() {
+    let shop = gated_by("is not \u{1b}[31mvalid\nat all").await;
+    for command in ["blocked", "blocked --by-cause"] {
+        let listed = shop.run(command, "").stdout;
+        assert!(listed.contains("is not") && !listed.contains('\u{1b}') && !listed.contains("\nat all"), "{listed}");
+    }
 }

@@ -36,8 +36,17 @@ const NONE_ANSWERED: [&str; 8] =
 #[tokio::test]
 async fn gates_of_one_cause_are_retried_and_only_their_heads_are_released() {
     let database = four_gates().await;
-    let args =
-        ["retry", "--fingerprint", "customer * is unknown", "--yes", "--by", "ann", "--reason", "customers are back"];
+    let args = [
+        "retry",
+        "--dead",
+        "--cause",
+        "customer * is unknown",
+        "--yes",
+        "--by",
+        "ann",
+        "--reason",
+        "customers are back",
+    ];
     insta::assert_snapshot!(run(&database, &args), @r"
     retried: 2 messages (1, 3)
     exit 0
@@ -63,7 +72,7 @@ async fn dead_messages_behind_a_gate_are_selected_only_on_request() {
     let database = four_gates().await;
     let die = "UPDATE outbox SET status = 'dead', last_error = 'customer 9 is unknown' WHERE id IN (5, 6)";
     execute(&database.store().await, die).await;
-    let retry = ["retry", "--fingerprint", "customer * is unknown", "--yes"];
+    let retry = ["retry", "--dead", "--cause", "customer * is unknown", "--yes"];
     assert!(run(&database, &[&retry[..], &["--dry-run"]].concat()).contains("2 messages (1, 3)"));
     run(&database, &[&retry[..], &["--include-blocked"]].concat());
     assert_eq!(
@@ -178,13 +187,13 @@ async fn filters_that_match_no_gate_are_an_error() {
     let database = four_gates().await;
     let told = [
         run(&database, &["retry", "--aggregate", "order-9", "--yes"]),
-        run(&database, &["skip", "--fingerprint", "no such", "--yes", "--reason", "x", "--json"]),
+        run(&database, &["skip", "--dead", "--cause", "no such", "--yes", "--reason", "x", "--json"]),
         run(&database, &["retry", "--aggregate", "order-9", "--dry-run"]),
     ];
     insta::assert_snapshot!(told.join("\n"), @r#"
     stderr: outbox: no gate matches, nothing was retried: see `outbox blocked`
     exit 1
-    stderr: {"error":"nothing was skipped, because no such fingerprint exists: `outbox gates --by-fingerprint` lists all"}
+    stderr: {"error":"nothing was skipped, because no such cause exists: `outbox blocked --by-cause` lists all"}
     exit 1
     stderr: outbox: no gate matches, nothing was retried: see `outbox blocked`
     exit 1

@@ -19,7 +19,6 @@ async fn without_a_database_url_every_subcommand_says_how_to_give_one() {
         &["enqueue", "--aggregate-type=a", "--aggregate-id=b", "--event-type=c", "--payload=1"],
         &["status"],
         &["blocked"],
-        &["gates"],
         &["show", "1"],
         &["retry", "1"],
         &["skip", "1", "--reason=x"],
@@ -78,12 +77,13 @@ async fn a_wrong_password_is_reported_and_not_repeated() {
 async fn the_url_can_come_from_a_file_which_goes_before_the_variable() {
     let database = Database::new().await;
     let file = TempFile::new(format!("{}\n", database.url()));
-    let by_flag = Outbox::new().env("DATABASE_URL", &unreachable()).run(&["gates", "--database-url-file", file.path()]);
-    let by_variable = Outbox::new().env("DATABASE_URL_FILE", file.path()).run(&["gates"]);
+    let by_flag =
+        Outbox::new().env("DATABASE_URL", &unreachable()).run(&["blocked", "--database-url-file", file.path()]);
+    let by_variable = Outbox::new().env("DATABASE_URL_FILE", file.path()).run(&["blocked"]);
     for ran in [by_flag, by_variable] {
-        assert_eq!(ran.to_string(), "no gates: no aggregate needs an operator\nexit 0");
+        assert!(ran.code == 0 && ran.stdout.starts_with("no aggregate is blocked"), "{ran}");
     }
-    let set_to_nothing = Outbox::on(&database).env("DATABASE_URL_FILE", "").run(&["gates"]);
+    let set_to_nothing = Outbox::on(&database).env("DATABASE_URL_FILE", "").run(&["blocked"]);
     assert_eq!(set_to_nothing.code, 0, "{set_to_nothing}");
 }
 
@@ -98,7 +98,7 @@ async fn the_url_is_read_from_a_file_however_it_was_saved() {
         format!("# the shop's\nexport DATABASE_URL='{url}'\n"),
     ] {
         let file = TempFile::new(&contents);
-        let ran = Outbox::new().run(&["gates", "--database-url-file", file.path()]);
+        let ran = Outbox::new().run(&["blocked", "--database-url-file", file.path()]);
         assert_eq!(ran.code, 0, "{contents:?}: {ran}");
     }
 }
@@ -195,7 +195,7 @@ async fn an_unmigrated_database_is_refused_until_it_is_migrated() {
             outbox(&["migrate"]),
             outbox(&["migrate"]),
             outbox(&["migrate", "--json"]),
-            outbox(&["gates"]),
+            outbox(&["blocked", "--dead"]),
         ]
         .join("\n"),
         @r#"
@@ -209,7 +209,7 @@ async fn an_unmigrated_database_is_refused_until_it_is_migrated() {
     exit 0
     {"from":NEWEST,"to":NEWEST}
     exit 0
-    no gates: no aggregate needs an operator
+    no blocked aggregate matches: `outbox blocked` lists all
     exit 0
     "#
     );

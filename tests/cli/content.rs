@@ -163,8 +163,8 @@ async fn an_inserted_gate_blocks_only_later_messages() {
     let (database, store) = outbox(&[("a", "1"), ("a", "2"), ("a", XML), ("a", "4")]).await;
     store.park(None, 100, Duration::ZERO).await.unwrap();
     assert_eq!(drain(&database, &["id"]), json!([[1], [2]]));
-    let gates = run(&database, "gates --json").json();
-    assert_eq!([&gates["gates"][0]["id"], &gates["gates"][0]["waiting"]], [3, 1]);
+    let gates = run(&database, "blocked --dead --json").json();
+    assert_eq!([&gates["blocked"][0]["id"], &gates["blocked"][0]["waiting"]], [3, 1]);
     assert_eq!(run(&database, "status --json").json()["waiting_behind_gates"], 1);
     succeeds(&database, "verify");
     assert!(!succeeds(&database, "replace 3 --text --reason=r").stdout.contains("but"));

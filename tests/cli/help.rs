@@ -17,7 +17,6 @@ fn the_help_of_every_subcommand_is_as_recorded() {
         "enqueue",
         "status",
         "blocked",
-        "gates",
         "show",
         "history",
         "retry",
@@ -127,7 +126,7 @@ fn a_value_that_begins_with_a_hyphen_is_refused_with_a_remedy_that_works() {
     insta::assert_snapshot!(
         [
             refused(&["skip", "7", "--reason", "- refunded"]),
-            refused(&["gates", "--older-than", "-5s"]),
+            refused(&["blocked", "--older-than", "-5s"]),
             refused(&["skip", "7", "--reason=- refunded"]),
             refused(&["skip", "7", "--raeson", "x"]),
         ]
@@ -135,7 +134,7 @@ fn a_value_that_begins_with_a_hyphen_is_refused_with_a_remedy_that_works() {
         @"
     stderr: outbox: unexpected argument '- ' found; to pass a value that starts with a hyphen, use =, for example --reason='- x'; see `outbox skip --help`
     exit 2
-    stderr: outbox: unexpected argument '-5' found; to pass a value that starts with a hyphen, use =, for example --reason='- x'; see `outbox gates --help`
+    stderr: outbox: unexpected argument '-5' found; to pass a value that starts with a hyphen, use =, for example --reason='- x'; see `outbox blocked --help`
     exit 2
     stderr: outbox: DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use --database-url-file
     exit 2

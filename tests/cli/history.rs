@@ -89,7 +89,7 @@ async fn where_there_is_nothing_to_list_it_says_what_that_means() {
 }
 
 #[tokio::test]
-async fn within_is_accepted_and_cuts_no_page_short() {
+async fn an_old_message_among_many_is_on_the_first_page() {
     let database = Database::new().await;
     execute(
         &database.store().await,
@@ -97,7 +97,7 @@ async fn within_is_accepted_and_cuts_no_page_short() {
          SELECT 'order', 'order-' || n, 'Placed', '{}', 'done', now() FROM generate_series(1, 30000) AS n",
     )
     .await;
-    let page = Outbox::on(&database).run(&["history", "order-7", "--within=0s", "--json"]).json();
+    let page = Outbox::on(&database).run(&["history", "order-7", "--json"]).json();
     assert_eq!((&page["messages"][0]["id"], &page["next_before"]), (&7.into(), &serde_json::Value::Null), "{page}");
 }
 

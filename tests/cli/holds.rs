@@ -21,13 +21,22 @@ async fn what_is_held_is_listed_with_who_and_why_until_it_is_released() {
         run(&["holds"]),
         run(&["hold", "order-1", "--reason", "wrong totals", by]),
         run(&["hold", "--aggregate-type", "payment", "--in-advance", "--reason", "refunds first", by]),
-        run(&["hold", "--queue", "payments.fifo", "--in-advance", "--reason", "the consumer is broken", by, "--json"]),
+        run(&[
+            "hold",
+            "--destination",
+            "payments.fifo",
+            "--in-advance",
+            "--reason",
+            "the consumer is broken",
+            by,
+            "--json",
+        ]),
         run(&["hold", "order-1", "--reason", "again", by]),
         run(&["holds"]),
         run(&["show", "2", "--json"]),
         run(&["unhold", "order-1", "--reason", "totals are right", "--by=bob"]),
         run(&["unhold", "order-1", by]),
-        run(&["unhold", "--queue", "payments.fifo", "--json", by]),
+        run(&["unhold", "--destination", "payments.fifo", "--json", by]),
         run(&["holds", "--json"]),
     ];
     filtered(|| {
@@ -70,7 +79,7 @@ async fn a_hold_without_a_reason_or_of_nothing_or_of_two_things_is_bad_usage() {
         [
             run(&["hold", "order-1"]),
             run(&["hold", "--reason", "x"]),
-            run(&["hold", "order-1", "--queue", "q.fifo", "--reason", "x"]),
+            run(&["hold", "order-1", "--destination", "q.fifo", "--reason", "x"]),
             run(&["hold", "order-1", "--reason", " "]),
             run(&["unhold"]),
         ]
@@ -155,10 +164,10 @@ async fn a_dispatcher_sends_nothing_to_a_held_queue_and_continues_when_it_is_rel
     };
     let statuses = async || rows(&store).await.into_iter().map(|(_, status, _)| status).collect::<Vec<_>>();
     let answer = |args: &[&str]| assert_eq!(Outbox::on(&database).run(args).code, 0, "{args:?}");
-    answer(&["hold", "--queue", "orders.fifo", "--in-advance", "--reason", "x"]);
+    answer(&["hold", "--destination", "orders.fifo", "--in-advance", "--reason", "x"]);
     assert_eq!(drain(), json!(1));
     assert_eq!(statuses().await, ["pending", "pending", "done"]);
-    answer(&["unhold", "--queue", "orders.fifo"]);
+    answer(&["unhold", "--destination", "orders.fifo"]);
     assert_eq!(drain(), json!(2));
     assert_eq!(statuses().await, ["done", "done", "done"]);
 }
@@ -173,9 +182,9 @@ async fn a_topic_is_held_by_its_arn_and_a_queue_of_its_name_is_not() {
         let outbox = Outbox::on(&database).with_aws().env("AWS_ENDPOINT_URL", &sqs.endpoint());
         outbox.env("OUTBOX_ROUTES", &format!("order={topic},payment={queue}")).run(args)
     };
-    assert_eq!(run(&["hold", "--queue", &topic, "--in-advance", "--reason", "x"]).code, 0);
+    assert_eq!(run(&["hold", "--destination", &topic, "--in-advance", "--reason", "x"]).code, 0);
     assert_eq!(run(&["run", "--drain", "--json"]).json()["published"], json!(1));
-    assert_eq!(run(&["unhold", "--queue", "sns:orders.fifo"]).code, 0);
+    assert_eq!(run(&["unhold", "--destination", "sns:orders.fifo"]).code, 0);
     assert_eq!(run(&["run", "--drain", "--json"]).json()["published"], json!(2));
     assert_eq!(sqs.delivered().into_values().flatten().count(), 3);
 }
@@ -184,21 +193,21 @@ async fn a_topic_is_held_by_its_arn_and_a_queue_of_its_name_is_not() {
 async fn a_hold_of_a_name_that_nothing_has_is_refused_and_names_what_may_be_meant() {
     let (database, sqs) = (seeded().await, Sqs::start());
     let run = |args: &[&str]| Outbox::on(&database).run(&[args, &["--reason=x", "--by=ann"]].concat()).to_string();
-    let before = run(&["hold", "--queue", "orders.fifo"]);
+    let before = run(&["hold", "--destination", "orders.fifo"]);
     let routes = format!("order={},refund={}", sqs.create("hv-orders.fifo", &[]), sqs.create("refunds.fifo", &[]));
     let outbox = Outbox::on(&database).with_aws().env("AWS_ENDPOINT_URL", &sqs.endpoint());
     assert_eq!(outbox.env("OUTBOX_ROUTES", &routes).run(&["run", "--drain"]).code, 0);
     let told = [
         before,
-        run(&["hold", "--queue", "hv-orders"]),
+        run(&["hold", "--destination", "hv-orders"]),
         run(&["hold", "--aggregate-type", "Order"]),
         run(&["hold", "Order-1"]),
         run(&["hold", "customer-7"]),
         run(&["hold", "customer-7", "--in-advance"]),
         run(&["hold", "order-1"]),
         run(&["hold", "--aggregate-type", "refund"]),
-        run(&["hold", "--queue", "arn:aws:sqs:eu-west-1:123456789012:hv-orders.fifo"]),
-        run(&["unhold", "--queue", "https://sqs.eu-west-1.amazonaws.com/123456789012/hv-orders.fifo"]),
+        run(&["hold", "--destination", "arn:aws:sqs:eu-west-1:123456789012:hv-orders.fifo"]),
+        run(&["unhold", "--destination", "https://sqs.eu-west-1.amazonaws.com/123456789012/hv-orders.fifo"]),
     ];
     insta::assert_snapshot!(told.join("\n"), @"
     queue orders.fifo is held by ann; no dispatcher has reported its queues yet, so check the spelling

@@ -36,7 +36,7 @@ async fn a_queue_can_be_held_before_any_is_reported() {
     let (database, queue) = (Database::new().await, Queue::fifo().await);
     let store = database.store().await;
     seed(&store, &[("a", "e")]).await;
-    let held = succeeds(Outbox::on(&database), &["hold", "--queue", queue.url(), "--reason=x"]);
+    let held = succeeds(Outbox::on(&database), &["hold", "--destination", queue.url(), "--reason=x"]);
     assert!(held.contains("check the spelling"), "{held}");
     succeeds(Outbox::on(&database).with_aws(), &["run", "--drain", "--queue-url", queue.url()]);
     assert_eq!(rows(&store).await[0].1, "pending");
@@ -47,7 +47,7 @@ async fn a_hold_with_quotes_or_whitespace_can_be_released() {
     let database = Database::new().await;
     let store = database.store().await;
     for (kind, flag) in
-        [(HoldKind::Aggregate, "--"), (HoldKind::AggregateType, "--aggregate-type"), (HoldKind::Queue, "--queue")]
+        [(HoldKind::Aggregate, "--"), (HoldKind::AggregateType, "--aggregate-type"), (HoldKind::Queue, "--destination")]
     {
         store.hold(kind, "a", "ann", "x").await.unwrap();
         for name in [" a ", "\"a\""] {

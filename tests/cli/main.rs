@@ -15,7 +15,6 @@ mod environment;
 mod erase;
 mod examples;
 mod forbidden;
-mod gates;
 mod guard_waits;
 mod help;
 mod history;

@@ -108,6 +108,6 @@ async fn sqs_names_a_proxy_unless_it_is_bypassed() {
 async fn sns_names_its_proxy() {
     let (database, sns, (proxy, url)) = (Database::new().await, Sqs::start(), failing_proxy());
     let outbox = Outbox::on(&database).with_aws().env("AWS_ENDPOINT_URL", &sns.endpoint()).env("HTTP_PROXY", &url);
-    let ran = outbox.run(&["check", "--json", "--topic-arn=arn:aws:sns:us-east-1:000000000000:t.fifo"]);
+    let ran = outbox.run(&["check", "--json", "--destination=arn:aws:sns:us-east-1:000000000000:t.fifo"]);
     assert_names(&ran, &proxy, "HTTP_PROXY", "127.0.0.1");
 }

@@ -65,7 +65,7 @@ async fn a_copy_sends_nothing_and_says_why() {
     let queue = &production.queue;
 
     assert_fails(&production.drain(&copy), 1, PAUSED);
-    let resend = format!("resend missing --aggregate=a --queue-url={queue} --reason=x --yes");
+    let resend = format!("resend missing --aggregate=a --destination={queue} --reason=x --yes");
     assert_fails(&production.run(&copy, &resend), 1, PAUSED);
 
     assert_eq!(production.sent(), [1]);

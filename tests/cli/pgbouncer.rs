@@ -245,7 +245,7 @@ async fn commands_use_the_selected_schema_through_a_pooler() {
     assert_eq!(Outbox::on(&database).run(&["migrate", "--schema=messages"]).code, 0);
     let bouncer = PgBouncer::start(&database, "transaction", 1).await;
     let enqueue = ["enqueue", "--aggregate-type=order", "--aggregate-id=a", "--event-type=e", "--payload=1"];
-    for args in [&enqueue[..], &enqueue, &["status"], &["verify"], &["gates"]] {
+    for args in [&enqueue[..], &enqueue, &["status"], &["verify"], &["blocked"]] {
         let ran = Outbox::new().env("DATABASE_URL", &bouncer.url).env("OUTBOX_SCHEMA", "messages").run(args);
         assert_eq!(ran.code, 0, "{args:?}: {ran}");
     }

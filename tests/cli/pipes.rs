@@ -20,7 +20,7 @@ async fn an_output_that_nobody_reads_ends_quietly_and_the_work_is_done() {
     let store = database.store().await;
     seed(&store, &[("order-1", "a")]).await;
     let message = ["enqueue", "--aggregate-type=a", "--aggregate-id=b", "--event-type=c", "--payload=1"];
-    for args in [&["--help"][..], &["status"], &["gates", "--json"], &["show", "1", "--payload"], &message] {
+    for args in [&["--help"][..], &["status"], &["blocked", "--json"], &["show", "1", "--payload"], &message] {
         assert_eq!(unread(database.url(), args), (Some(0), String::new()), "{args:?}");
     }
     assert_eq!(rows(&store).await.len(), 2);

@@ -88,7 +88,7 @@ async fn an_unsafe_attribute_is_logged_without_its_value() {
     let (database, topic) = (Database::new().await, filtered_topic(BY_EVENT_OR_NOTE).await);
     enqueue_unsafe_header(&database).await;
     let outbox = Outbox::on(&database).with_aws().env("OUTBOX_LOG", "info,ordered_outbox=trace");
-    let ran = outbox.run(&["run", "--drain", "--json", "--topic-arn", topic.arn()]);
+    let ran = outbox.run(&["run", "--drain", "--json", "--destination", topic.arn()]);
     let line = ran.stderr.lines().find(|line| line.contains("unsafe attribute value"));
     let line: serde_json::Value = serde_json::from_str(line.unwrap_or_else(|| panic!("{ran}"))).unwrap();
     assert_eq!([&line["level"], &line["attributes"], &line["filter"]], ["WARN", "note", "attributes"]);
@@ -112,7 +112,7 @@ async fn an_unsafe_attribute_passes_a_filter_on_others_without_a_warning() {
     let (database, topic) = (Database::new().await, filtered_topic(BY_EVENT).await);
     enqueue_unsafe_header(&database).await;
     let outbox = Outbox::on(&database).with_aws();
-    let ran = outbox.run(&["run", "--drain", "--topic-arn", topic.arn()]);
+    let ran = outbox.run(&["run", "--drain", "--destination", topic.arn()]);
     assert!(ran.code == 0 && !ran.stderr.contains("unsafe"), "{ran}");
     assert_eq!(topic.receive(1).await[0].attributes["note"], ("Binary".into(), "\"hunter2\"".into()));
 }
@@ -121,7 +121,7 @@ async fn an_unsafe_attribute_passes_a_filter_on_others_without_a_warning() {
 async fn the_documented_query_lists_unsafe_messages() {
     let (database, topic) = (seeded().await, filtered_topic(BY_EVENT).await);
     enqueue_unsafe_header(&database).await;
-    Outbox::on(&database).with_aws().run(&["run", "--drain", "--topic-arn", topic.arn()]);
+    Outbox::on(&database).with_aws().run(&["run", "--drain", "--destination", topic.arn()]);
     let manual = include_str!("../../docs/reference/routes.md");
     let (_, section) = manual.split_once("### Find affected messages").unwrap();
     let query = section.split("```").nth(1).unwrap().strip_prefix("sql").unwrap();

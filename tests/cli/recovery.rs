@@ -70,7 +70,7 @@ async fn ten_thousand_gates_are_retried_under_load_at_the_stated_rate_and_in_ord
     let outbox = Outbox::on(&database);
     let retry = move || {
         let rate = format!("{RATE}/s");
-        outbox.run(&["retry", "--fingerprint", "order * is not known", "--rate", &rate, "--yes", "--json"])
+        outbox.run(&["retry", "--dead", "--cause", "order * is not known", "--rate", &rate, "--yes", "--json"])
     };
     let retried = tokio::task::spawn_blocking(retry).await.unwrap();
     assert_eq!(retried.code, 0, "{retried}");

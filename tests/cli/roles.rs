@@ -183,7 +183,7 @@ async fn an_operator_gives_every_answer_and_the_record_says_who_was_logged_in() 
             &["hold", "order-1", "--reason=x"],
             &["unhold", "order-1"],
             &["recover"],
-            &["gates"],
+            &["blocked"],
             &["status"],
             &["show", "2", "--payload"],
             &["holds"],
@@ -207,8 +207,8 @@ async fn a_reader_sees_everything_but_payloads_and_learns_why() {
         die(&store, "boom").await;
         for args in [
             &["status"][..],
-            &["gates"],
-            &["gates", "--by-fingerprint"],
+            &["blocked"],
+            &["blocked", "--by-cause"],
             &["show", "1"],
             &["history", "order-1"],
             &["holds"],
@@ -328,7 +328,7 @@ async fn the_roles_work_in_a_schema_that_nobody_else_may_use() {
     assert_eq!(ran.code, 0, "{ran}");
     let (login, role) = (logins.name("reader"), logins.role("reader"));
     logins.execute(&format!("CREATE ROLE {login} LOGIN PASSWORD 'outbox' IN ROLE {role}")).await;
-    assert_eq!(logins.run("reader", &["gates"]).code, 0);
+    assert_eq!(logins.run("reader", &["blocked"]).code, 0);
     let store = logins.database().store().await;
     assert_eq!(execute(&store, "SELECT FROM shop.outbox").await, 0);
 }

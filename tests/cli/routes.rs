@@ -48,8 +48,6 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
         waiting for a route for `refund`: refund-1
         ");
         let told = [
-            run(&["gates"]),
-            run(&["gates", "--by-fingerprint"]),
             run(&["history", "payment-1"]),
             run(&["retry", "1"]),
             run(&["skip", "1", "--reason", "written by mistake", "--dry-run"]),
@@ -57,14 +55,6 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
             run(&["skip", "3", "--reason", "written by mistake"]),
         ];
         insta::assert_snapshot!(told.map(|ran| ran.to_string()).join("\n"), @r"
-        no gates
-
-        messages of aggregate type `payment`, `refund` wait for a route: see `outbox status`
-        exit 0
-        no gates
-
-        messages of aggregate type `payment`, `refund` wait for a route: see `outbox status`
-        exit 0
         id  created               event  state
         1   TIME  a      waits: no route for its aggregate type `payment`, see `outbox status`
         2   TIME  b      waits behind message 1, which is pending

@@ -47,7 +47,7 @@ async fn no_command_shows_a_secret_even_if_everything_is_logged() {
     for args in [
         &["check", "--queue-url", queue.url()][..],
         &["status"],
-        &["gates"],
+        &["blocked"],
         &["show", "1"],
         &["retry", "1"],
         &["replace", "2", "--reason=x", "--payload-file", payload.path()],

@@ -77,7 +77,7 @@ async fn a_server_without_tls_gets_nothing_from_who_wants_it_and_a_misspelled_wi
     let database = test_support::Database::new().await;
     let status = |parameters: &str| {
         let url = format!("{}?{parameters}", database.url());
-        Outbox::new().env("DATABASE_URL", &url).run(&["gates"]).to_string()
+        Outbox::new().env("DATABASE_URL", &url).run(&["blocked"]).to_string()
     };
     filtered(|| {
         insta::assert_snapshot!(

@@ -71,7 +71,7 @@ async fn upgraded_roles_run_their_commands() {
         for (role, commands) in [
             ("operator", &["hold a --reason=x", "unhold a", "recover", "check"][..]),
             ("dispatcher", &["run --drain --fail-if-left --to=stdout", "verify"]),
-            ("reader", &["status", "gates", "history a", "audit", "verify", "check"]),
+            ("reader", &["status", "blocked", "history a", "audit", "verify", "check"]),
             ("housekeeper", &["purge --older-than=1h", "check"]),
         ] {
             for command in commands {

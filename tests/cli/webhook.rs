@@ -91,11 +91,11 @@ async fn a_webhook_is_held_by_name_or_url() {
     let (database, handler) = (Database::new().await, Handler::start());
     let (url, outbox) = (handler.url(), || Outbox::on(&database));
     drain(outbox(), &["--webhook", &url]);
-    let held = outbox().run(&["hold", "--queue", destination(&url).unwrap().label(), "--reason=deployment"]);
+    let held = outbox().run(&["hold", "--destination", destination(&url).unwrap().label(), "--reason=deployment"]);
     seed(&database.store().await, &[("order-1", "Placed")]).await;
     drain(outbox(), &["--webhook", &url]);
     assert!(ids(&handler).is_empty(), "{held}");
-    let released = outbox().run(&["unhold", "--queue", &format!("webhook:{url}")]);
+    let released = outbox().run(&["unhold", "--destination", &format!("webhook:{url}")]);
     drain(outbox(), &["--webhook", &url]);
     assert_eq!(ids(&handler), [1], "{released}");
 }

@@ -33,7 +33,7 @@ async fn a_reader_sees_the_status_but_no_text() {
     let logins = gated().await;
     output(&logins, "responder", "retry 3");
 
-    for command in ["blocked", "blocked --by-cause", "gates", "show 1", "show 3", "history a", "audit"] {
+    for command in ["blocked", "blocked --by-cause", "show 1", "show 3", "history a", "audit"] {
         let seen = output(&logins, "reader", &format!("{command} --json"));
         assert!(seen.contains("HTTP 422") && !seen.contains(CARD) && !seen.contains("stolen"), "{command}: {seen}");
     }

@@ -35,16 +35,16 @@ async fn errors_that_differ_only_in_ids_share_a_cause() {
 
 async fn assert_agrees(it: &Fixture, filters: &[(&str, &str)]) {
     let options = filters.iter().map(|(name, value)| format!("--{}={value}", name.replace('_', "-")));
-    let options: Vec<_> = options.chain([format!("--fingerprint={ERROR}")]).collect();
-    let args = ["gates", "--json", "--sort=oldest"].into_iter().chain(options.iter().map(String::as_str));
+    let options: Vec<_> = options.chain([format!("--cause={ERROR}")]).collect();
+    let args = ["blocked", "--dead", "--json"].into_iter().chain(options.iter().map(String::as_str));
     let listed = Outbox::on(&it.database).run(&args.collect::<Vec<_>>()).json();
-    let expected: Vec<_> = listed["gates"].as_array().unwrap().iter().map(|gate| gate["id"].to_string()).collect();
+    let expected: Vec<_> = listed["blocked"].as_array().unwrap().iter().map(|gate| gate["id"].to_string()).collect();
     let address = href("/causes", &[&[("outbox", "default"), ("fingerprint", ERROR)], filters].concat());
     assert_eq!(it.client.get(&address).await.is(200).column(1), expected, "{filters:?}");
 }
 
 #[tokio::test]
-async fn filters_agree_with_the_gates_command() {
+async fn filters_agree_with_the_command() {
     let database = gated(5).await;
     let changes = "UPDATE outbox SET created_at = now() - interval '3 hours' WHERE id <= 2; \
                    UPDATE outbox SET event_type = 'Refunded' WHERE id IN (2, 3); \
@@ -60,7 +60,7 @@ async fn filters_agree_with_the_gates_command() {
 }
 
 #[tokio::test]
-async fn a_filter_with_pasted_whitespace_agrees_with_the_gates_command() {
+async fn a_filter_with_pasted_whitespace_agrees_with_the_command() {
     assert_agrees(&Fixture::new(1).await, &[("event_type", "Paid ")]).await;
 }
 

@@ -9,7 +9,7 @@ use crate::fixture::service::Service;
 use crate::fixture::{Inbox, assert_has, ours, with};
 use crate::handler::{Act, Ledger};
 
-const LISTS: [&str; 5] = ["blocked --by-cause", "blocked", "gates", "gates --by-fingerprint", "status"];
+const LISTS: [&str; 3] = ["blocked --by-cause", "blocked", "status"];
 const BOOK: &str = "INSERT INTO public.booking VALUES ('BODY')";
 
 /// One text of the table of kinds.
@@ -85,7 +85,7 @@ async fn gated_as(kind: &str) -> (Inbox, String) {
         "InvalidContent" => after_another(ours("a", 1), oversized(ours("a", 2))).await,
         _ => unreachable!("{kind}"),
     };
-    let id = inbox.run("gates --json").json()["gates"][0]["id"].to_string();
+    let id = inbox.run("blocked --dead --json").json()["blocked"][0]["id"].to_string();
     (inbox, id)
 }
 
@@ -104,7 +104,7 @@ fn oversized(record: Value) -> Value {
 }
 
 fn kind_of_first_gate(inbox: &Inbox) -> Value {
-    inbox.run("gates --json").json()["gates"][0]["kind"].clone()
+    inbox.run("blocked --dead --json").json()["blocked"][0]["kind"].clone()
 }
 
 /// Every list explains the kind in full, and suggests only commands that read.

@@ -8,7 +8,7 @@ use crate::fixture::assert_has;
 use crate::fixture::shop::{BOTH, NEAR, Shop};
 
 const ADD: &str = "consumer add inbox:ledger@bank --aggregate-type=order --from=all --reason=new";
-const UNHOLD: &str = "unhold --queue=inbox:ledger@bank";
+const UNHOLD: &str = "unhold --destination=inbox:ledger@bank";
 
 /// The far inbox was added after both messages were sent, and no dispatcher has it.
 async fn with_new_consumer() -> Shop {
@@ -164,7 +164,7 @@ async fn a_drain_fails_if_left_unless_the_inbox_is_held() {
     let failed = shop.run(&drain);
     assert_has(&failed, "exit 1");
     assert_has(&failed, "inbox:ledger@bank is owed 2 messages");
-    shop.ok("hold --queue=inbox:ledger@bank --reason=test");
+    shop.ok("hold --destination=inbox:ledger@bank --reason=test");
     shop.ok(&drain);
 }
 
@@ -182,15 +182,18 @@ async fn a_purge_says_what_it_kept() {
 #[tokio::test]
 async fn a_hold_accepts_a_recorded_consumer_and_no_typo() {
     let shop = with_new_consumer().await;
-    assert_has(&shop.run("hold --queue=inbox:ledger@bnak --reason=test"), "exit 1");
-    assert_has(&shop.ok("hold --queue=inbox:ledger@bank --reason=test"), "Any other inbox of its route continues");
+    assert_has(&shop.run("hold --destination=inbox:ledger@bnak --reason=test"), "exit 1");
+    assert_has(
+        &shop.ok("hold --destination=inbox:ledger@bank --reason=test"),
+        "Any other inbox of its route continues",
+    );
 }
 
 #[tokio::test]
 async fn a_hold_on_a_future_name_says_that_it_stops_nothing_yet() {
     let shop = with_new_consumer().await;
     shop.ok("consumer rename inbox:ledger@bank inbox:ledger@vault --reason=renamed");
-    assert_has(&shop.ok("hold --queue=inbox:ledger@vault --reason=test"), "so hold inbox:ledger@bank too");
+    assert_has(&shop.ok("hold --destination=inbox:ledger@vault --reason=test"), "so hold inbox:ledger@bank too");
 }
 
 #[tokio::test]
@@ -199,7 +202,7 @@ async fn a_hold_says_when_it_stops_the_whole_route() {
     let old_lease = r#"INSERT INTO outbox_destination (kind, name, reported_by, routes, routes_until)
         VALUES ('dispatcher', 'old', 'old-1', '{"order": "inbox:a+inbox:b"}', now() + interval '1 hour')"#;
     execute(&shop.outbox, old_lease).await;
-    assert_has(&shop.ok("hold --queue=inbox:b --reason=test"), "Its whole route waits");
+    assert_has(&shop.ok("hold --destination=inbox:b --reason=test"), "Its whole route waits");
 }
 
 /// A dispatcher that does not have the far inbox on its route.

@@ -20,7 +20,7 @@ fn delivered(inbox: &Inbox) -> Vec<serde_json::Value> {
 #[tokio::test]
 async fn listings_show_the_producers_id() {
     let inbox = gated().await;
-    for (command, message) in [("gates", "/gates/0"), ("show /1", ""), ("history a", "/messages/1")] {
+    for (command, message) in [("blocked", "/blocked/0"), ("show /1", ""), ("history a", "/messages/1")] {
         assert_has(&inbox.ok(command), "shop/1");
         let document = inbox.run(&format!("{command} --json")).json();
         assert_eq!(document.pointer(message).unwrap()["received"]["producer_id"], "1");
@@ -30,7 +30,7 @@ async fn listings_show_the_producers_id() {
 #[tokio::test]
 async fn suggested_commands_name_the_schema() {
     let inbox = gated().await;
-    assert_has(&inbox.ok("gates"), "`outbox --schema=ledger show row:103`");
+    assert_has(&inbox.ok("blocked"), "`outbox --schema=ledger show row:103`");
     assert_has(&inbox.run("retry shop/2"), "`outbox --schema=ledger show 101`");
 }
 

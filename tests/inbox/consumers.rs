@@ -182,7 +182,7 @@ async fn an_inbox_that_has_left_one_route_still_gets_its_other_types() {
 #[tokio::test]
 async fn an_inbox_that_leaves_while_it_is_behind_is_reported_and_misses_nothing() {
     let shop = Shop::with_debts().await;
-    shop.ok("unhold --queue=inbox:ledger@bank");
+    shop.ok("unhold --destination=inbox:ledger@bank");
     seed(&shop.outbox, &[("a", "Packed")]).await;
     shop.ok(NEAR);
     let list = shop.ok("consumer list");
@@ -233,7 +233,7 @@ async fn a_renamed_consumer_keeps_its_debts_and_its_hold() {
     }
     assert_eq!(listed(&shop, "inbox"), json!(["inbox:ledger", "inbox:ledger@vault"]));
     assert_eq!(shop.stored().await, ["Placed Paid Packed Sent", ""]);
-    shop.ok("unhold --queue=inbox:ledger@vault");
+    shop.ok("unhold --destination=inbox:ledger@vault");
     shop.ok(RENAMED);
     assert_eq!(shop.stored().await, ["Placed Paid Packed Sent"; 2]);
 }
@@ -247,7 +247,7 @@ async fn a_rename_is_rolled_back_with_its_route() {
         shop.ok(drain);
     }
     assert_eq!(shop.stored().await, ["Placed Paid Packed Sent", ""]);
-    shop.ok("unhold --queue=inbox:ledger@bank");
+    shop.ok("unhold --destination=inbox:ledger@bank");
     shop.ok(BOTH);
     assert_eq!(shop.stored().await, ["Placed Paid Packed Sent"; 2]);
 }
@@ -255,7 +255,7 @@ async fn a_rename_is_rolled_back_with_its_route() {
 #[tokio::test]
 async fn a_rename_after_the_deployment_joins_both_records() {
     let shop = Shop::with_debts().await;
-    shop.ok("unhold --queue=inbox:ledger@bank");
+    shop.ok("unhold --destination=inbox:ledger@bank");
     seed(&shop.outbox, &[("b", "Other")]).await;
     shop.ok(RENAMED);
     shop.ok(RENAME);

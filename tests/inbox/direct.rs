@@ -205,7 +205,7 @@ async fn a_hold_knows_it_by_its_name() {
     let (outbox, inbox) = pair().await;
     send(&inbox);
     seed(&outbox, &[("a", "Paid")]).await;
-    assert_has(&run(&inbox.database, "hold --queue=inbox:ledger --reason=x"), "exit 0");
+    assert_has(&run(&inbox.database, "hold --destination=inbox:ledger --reason=x"), "exit 0");
     send(&inbox);
     assert_eq!(stored(&inbox).await, [""; 0]);
 }
@@ -221,7 +221,7 @@ async fn a_loss_is_found_and_resent_at_once() {
         outbox.run(&["reconcile", "--consumer-schema=ledger", "--older-than=0s", "--json"])
     };
     let report = TempFile::new(reconcile().stdout);
-    let resend = format!("resend missing --from={} --queue-url=inbox:ledger --reason=restore --yes", report.path());
+    let resend = format!("resend missing --from={} --destination=inbox:ledger --reason=restore --yes", report.path());
     assert_has(&run(&inbox.database, &resend), "exit 0");
     assert_eq!(stored(&inbox).await, ["shop/1 Placed pending", "shop/2 Paid pending"]);
     inbox.dispatch();

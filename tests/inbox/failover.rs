@@ -87,12 +87,12 @@ async fn holding(url: &str, lock: &'static str) -> PgConnection {
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_message_whose_debt_was_lost_is_owed_again() {
     let (mut producer, bank) = tokio::join!(Producer::new(), Inbox::new());
-    producer.ok("hold --queue=inbox:mail --in-advance --reason=test");
+    producer.ok("hold --destination=inbox:mail --in-advance --reason=test");
     let blocker = holding(bank.database.url(), "BEGIN; LOCK ledger.outbox_received").await;
     let _running = producer.dispatch("order=inbox:mail+inbox:ledger@bank", bank.database.url());
     producer.fail_over(blocker, "SELECT FROM outbox_debt").await;
     producer.until("SELECT FROM outbox WHERE status = 'done' AND event_type = 'Paid'").await;
-    producer.ok("unhold --queue=inbox:mail");
+    producer.ok("unhold --destination=inbox:mail");
     producer.assert_mail_gets_everything().await;
 }
 

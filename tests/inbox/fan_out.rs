@@ -21,17 +21,17 @@ async fn inboxes_of_one_database_share_a_transaction() {
 #[tokio::test]
 async fn a_later_consumer_is_backfilled_in_order() {
     let shop = Shop::new().await;
-    let backfill = "resend missing --queue-url=inbox:ledger@bank --aggregate-type=order --no-hold --reason=new --yes";
+    let backfill = "resend missing --destination=inbox:ledger@bank --aggregate-type=order --no-hold --reason=new --yes";
     shop.ok("run --drain --route=order=inbox:ledger");
     shop.ok(backfill);
     seed(&shop.outbox, &[("a", "Packed")]).await;
-    shop.ok("hold --queue=inbox:ledger@bank --in-advance --reason=new");
+    shop.ok("hold --destination=inbox:ledger@bank --in-advance --reason=new");
     shop.ok("run --drain --route=order=inbox:ledger");
     seed(&shop.outbox, &[("a", "Sent")]).await;
     shop.ok(BOTH);
     assert_eq!(shop.stored().await, ["Placed Paid Packed Sent", "Placed Paid"]);
     shop.ok(backfill);
-    shop.ok("unhold --queue=inbox:ledger@bank");
+    shop.ok("unhold --destination=inbox:ledger@bank");
     shop.ok(BOTH);
     assert_eq!(shop.stored().await, ["Placed Paid Packed Sent"; 2]);
 }

@@ -8,7 +8,7 @@ use crate::fixture::shop::{BOTH, NEAR, Shop};
 
 const BREAK: &str = "ALTER TABLE outbox ADD CONSTRAINT broken CHECK (false) NOT VALID";
 const REPAIR: &str = "ALTER TABLE outbox DROP CONSTRAINT broken";
-const UNHOLD: &str = "unhold --queue=inbox:ledger@bank";
+const UNHOLD: &str = "unhold --destination=inbox:ledger@bank";
 
 /// What a dispatcher of 0.5.0 writes when it leases the route.
 const OLD_LEASE: &str = r#"INSERT INTO outbox_destination (kind, name, reported_by, routes, routes_until)
@@ -90,7 +90,7 @@ async fn a_hold_stops_only_its_own_inbox() {
 #[tokio::test]
 async fn a_route_waits_if_all_of_its_inboxes_are_held() {
     let shop = Shop::with_debts().await;
-    shop.ok("hold --queue=inbox:ledger --reason=test");
+    shop.ok("hold --destination=inbox:ledger --reason=test");
     seed(&shop.outbox, &[("a", "Sent")]).await;
     assert_has(&shop.ok(BOTH), "claimed 0");
 }
@@ -100,7 +100,7 @@ async fn a_new_message_does_not_overtake_the_debts_of_its_aggregate() {
     for owed in [2, 450] {
         let shop = Shop::new().await;
         seed(&shop.outbox, &vec![("a", "Changed"); owed - 2]).await;
-        shop.ok("hold --queue=inbox:ledger@bank --in-advance --reason=test");
+        shop.ok("hold --destination=inbox:ledger@bank --in-advance --reason=test");
         shop.ok(BOTH);
         seed(&shop.outbox, &[("a", "Sent")]).await;
         shop.ok(UNHOLD);
@@ -128,7 +128,7 @@ async fn a_request_pays_the_last_debts_of_its_aggregate() {
     execute(&shop.outbox, "UPDATE outbox_direct_consumer SET turn_of = 'x', turn_until = now() + interval '1 hour'")
         .await;
     shop.ok(UNHOLD);
-    shop.ok("hold --queue=inbox:ledger --reason=test");
+    shop.ok("hold --destination=inbox:ledger --reason=test");
     seed(&shop.outbox, &[("a", "Sent")]).await;
     let _running = shop.start(BOTH);
     shop.until_sent().await;
@@ -194,7 +194,7 @@ async fn an_owed_message_is_erased_only_on_purpose() {
 #[tokio::test]
 async fn an_owed_message_keeps_the_source_that_it_was_sent_under() {
     let shop = Shop::new().await;
-    shop.ok("hold --queue=inbox:ledger@bank --in-advance --reason=test");
+    shop.ok("hold --destination=inbox:ledger@bank --in-advance --reason=test");
     shop.ok(&format!("{BOTH} --source=first"));
     shop.ok(UNHOLD);
     seed(&shop.outbox, &[("a", "Sent")]).await;
@@ -226,14 +226,14 @@ async fn nothing_is_owed_beside_a_released_dispatcher() {
 async fn a_hold_stops_the_whole_route_beside_a_released_dispatcher() {
     let shop = Shop::new().await;
     execute(&shop.outbox, OLD_LEASE).await;
-    shop.ok("hold --queue=inbox:ledger@bank --in-advance --reason=test");
+    shop.ok("hold --destination=inbox:ledger@bank --in-advance --reason=test");
     assert_has(&shop.ok(BOTH), "claimed 0");
 }
 
 #[tokio::test]
 async fn a_resend_does_not_overtake_debts() {
     let shop = Shop::with_debts().await;
-    let resend = "resend missing --queue-url=inbox:ledger@bank --reason=test --yes";
+    let resend = "resend missing --destination=inbox:ledger@bank --reason=test --yes";
     assert_has(
         &shop.run(&format!("{resend} --event-type=Paid")),
         "still owed message 1, which this resend would overtake",

@@ -7,8 +7,8 @@ use crate::fixture::assert_has;
 use crate::fixture::shop::{BOTH, NEAR, Shop};
 
 const ADD: &str = "consumer add inbox:ledger@bank --aggregate-type=order --from=all --reason=new";
-const HOLD: &str = "hold --queue=inbox:ledger@bank --reason=test";
-const UNHOLD: &str = "unhold --queue=inbox:ledger@bank";
+const HOLD: &str = "hold --destination=inbox:ledger@bank --reason=test";
+const UNHOLD: &str = "unhold --destination=inbox:ledger@bank";
 
 const TO_NEAR: &str = r#"{"order": "inbox:ledger"}"#;
 const TO_BOTH: &str = r#"{"order": "inbox:ledger+inbox:ledger@bank"}"#;

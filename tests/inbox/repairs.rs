@@ -7,7 +7,7 @@ use crate::fixture::assert_has;
 use crate::fixture::shop::{BOTH, Shop};
 
 const REPAIR: &str = "reconcile --consumer-schema=ledger --repair --reason=lost --yes";
-const INBOX: &str = "--queue=inbox:ledger@bank";
+const INBOX: &str = "--destination=inbox:ledger@bank";
 
 /// Everything whose hold keeps the messages of the order `a` from the far inbox.
 const HOLD_TARGETS: [&str; 3] = [INBOX, "a", "--aggregate-type=order"];

@@ -117,7 +117,7 @@ async fn an_ambiguous_command_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_cover_the_whole_system() {
     let system = System::new("").await;
-    for list in ["blocked", "gates", "holds", "audit", "verify"] {
+    for list in ["blocked", "holds", "audit", "verify"] {
         assert_eq!(names(&system.ok(&format!("{list} --json"))), ["shop.public", "bank.public", "bank.ledger"]);
     }
 }
@@ -286,10 +286,10 @@ async fn an_unreachable_part_is_not_taken_for_empty() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_inbox_is_held_at_each_of_its_producers() {
     let system = System::new("").await;
-    let held = system.ok("hold --queue=inbox:ledger@bank --reason=restore");
+    let held = system.ok("hold --destination=inbox:ledger@bank --reason=restore");
     assert_has(&held, "== shop.public\nqueue inbox:ledger@bank is held");
     assert_has(&held, "== bank.public\nqueue inbox:ledger is held");
-    system.ok("unhold --queue=inbox:ledger@bank");
+    system.ok("unhold --destination=inbox:ledger@bank");
     assert!(!system.ok("holds").stdout.contains("restore"));
 }
 
@@ -297,10 +297,10 @@ async fn an_inbox_is_held_at_each_of_its_producers() {
 async fn a_selected_inbox_is_held_at_its_producers_and_not_in_itself() {
     let system = System::new("").await;
     for name in ["inbox:ledger@bank", "bank"] {
-        system.ok(&format!("hold --service=bank.ledger --queue={name} --in-advance --reason=restore"));
+        system.ok(&format!("hold --service=bank.ledger --destination={name} --in-advance --reason=restore"));
         assert_has(&system.ok("holds --service=shop"), "inbox:ledger@bank");
         assert!(!system.ok("holds --service=bank.ledger").stdout.contains("restore"));
-        system.ok(&format!("unhold --queue={name}"));
+        system.ok(&format!("unhold --destination={name}"));
     }
 }
 
@@ -314,7 +314,7 @@ fn check_warns_of_a_purge_before_the_reconciliation() {
 #[tokio::test(flavor = "multi_thread")]
 async fn holding_an_unknown_inbox_gets_a_warning() {
     let system = System::new("").await;
-    let ran = system.ok("hold --service=shop --queue=inbox:legder@bank --in-advance --reason=restore");
+    let ran = system.ok("hold --service=shop --destination=inbox:legder@bank --in-advance --reason=restore");
     assert_has(&ran.stderr, "no route of the file leads there");
 }
 
@@ -351,7 +351,7 @@ async fn a_resend_uses_the_source_of_the_file() {
     let mut system = System::new("").await;
     system.file = TempFile::new(FILE.replace("route.order", "source = 'store'\nroute.order"));
     system.ok("run --service=shop --drain");
-    system.ok("resend missing --service=shop --queue-url=inbox:ledger@bank --aggregate=a --reason=test --yes");
+    system.ok("resend missing --service=shop --destination=inbox:ledger@bank --aggregate=a --reason=test --yes");
     assert_eq!(system.bank.each("event_type").await, ["Placed", "Paid"]);
 }
 

@@ -32,7 +32,7 @@ async fn a_hold_says_that_they_are_still_sent() {
 async fn a_filter_warns_only_if_there_are_any() {
     let shop = Shop::new().await;
     shop.ok(REMIND);
-    for command in ["gates", "blocked", "audit", "retry --dry-run", "skip --reason=test --dry-run"] {
+    for command in ["blocked", "audit", "retry --dry-run", "skip --reason=test --dry-run"] {
         assert_has(&shop.run(&format!("{command} --aggregate=a")), WARNING);
         assert!(!shop.run(&format!("{command} --aggregate=b")).to_string().contains(WARNING));
     }

@@ -31,14 +31,14 @@ async fn reconcile_compares_all_versions_of_a_name() {
 #[tokio::test]
 async fn resend_missing_sends_all_versions_of_a_name() {
     let inbox = after_a_loss().await;
-    run(&inbox, "resend missing --queue-url=inbox:ledger --event-type=Cancelled --reason=x --yes");
+    run(&inbox, "resend missing --destination=inbox:ledger --event-type=Cancelled --reason=x --yes");
     assert_eq!(inbox.each("event_type").await, ["Placed", "Cancelled", "Cancelled.v2"]);
 }
 
 #[tokio::test]
 async fn resend_missing_sends_only_a_named_version() {
     let inbox = after_a_loss().await;
-    run(&inbox, "resend missing --queue-url=inbox:ledger --event-type=Cancelled.v2 --reason=x --yes");
+    run(&inbox, "resend missing --destination=inbox:ledger --event-type=Cancelled.v2 --reason=x --yes");
     assert_eq!(inbox.each("event_type").await, ["Placed", "Cancelled.v2"]);
 }
 

@@ -72,7 +72,7 @@ pub(crate) async fn repair(producer: &Producer, inbox: &Service, code: i32) -> S
 pub(crate) async fn resend_missing(producer: &Producer, report: &Report, queue: &Queue, options: &str) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, &report.text).unwrap();
-    let words = format!("resend missing --queue-url {} --reason incident --yes {options} --from", queue.url());
+    let words = format!("resend missing --destination {} --reason incident --yes {options} --from", queue.url());
     succeed(producer.service.command(&words).arg(file.path())).await
 }
 

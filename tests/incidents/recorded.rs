@@ -68,11 +68,11 @@ impl Chain {
     }
 
     async fn hold_billing(&self) {
-        self.orders.ok(&format!("hold --queue {ROUTE} --reason restore")).await;
+        self.orders.ok(&format!("hold --destination {ROUTE} --reason restore")).await;
     }
 
     async fn unhold_billing(&self) {
-        self.orders.ok(&format!("unhold --queue {ROUTE}")).await;
+        self.orders.ok(&format!("unhold --destination {ROUTE}")).await;
     }
 }
 
@@ -81,7 +81,7 @@ async fn joined_by_a_resend() -> Chain {
     let chain = Chain::new().await;
     enqueue(&chain.orders, "card", 101..=102).await;
     chain.send(OTHER, 1..=2).await;
-    let resend = format!("resend missing --aggregate-type order --queue-url {ROUTE} --reason new --yes");
+    let resend = format!("resend missing --aggregate-type order --destination {ROUTE} --reason new --yes");
     succeed(&mut chain.command(&chain.orders, &resend)).await;
     chain.send(BOTH, 3..=3).await;
     enqueue(&chain.orders, "card", 103..=103).await;
@@ -331,7 +331,7 @@ async fn beside_a_dispatcher_without_debts_the_backfill_is_a_resend() {
 #[tokio::test]
 async fn the_advice_names_only_the_hold_of_the_restored_inbox() {
     let chain = held_after_losing(2).await;
-    chain.orders.ok(&format!("hold --queue {OTHER} --reason other")).await;
+    chain.orders.ok(&format!("hold --destination {OTHER} --reason other")).await;
     let output = run(&mut chain.command(&chain.billing, "restore --producer orders --reason incident --yes")).await;
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.contains("left to do:\n  run a command:\n    [held] inbox ledger, from orders: "), "{text}");

@@ -150,10 +150,10 @@ async fn a_killed_resend_continues_in_order() {
 #[tokio::test]
 async fn a_held_route_prevents_late_messages() {
     let chain = having_lost(3).await;
-    chain.orders.ok(&format!("hold --queue {ROUTE} --reason restore")).await;
+    chain.orders.ok(&format!("hold --destination {ROUTE} --reason restore")).await;
     chain.order(4..=4).await;
     assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["held"]));
-    chain.orders.ok(&format!("unhold --queue {ROUTE}")).await;
+    chain.orders.ok(&format!("unhold --destination {ROUTE}")).await;
     chain.order(5..=5).await;
     assert_eq!(numbers(&chain.billing, INBOX).await, [1, 2, 3, 4, 5]);
 }

@@ -109,11 +109,11 @@ async fn a_plan_counts_the_lost_messages_and_ends_no_wait() {
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_held_route_does_not_wait_after_its_restore() {
     let Some(chain) = restored_from_a_dump().await else { return };
-    chain.orders.ok(&format!("hold --queue {ROUTE} --reason restore")).await;
+    chain.orders.ok(&format!("hold --destination {ROUTE} --reason restore")).await;
     let _dispatcher = chain.dispatch(&chain.orders);
     assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["held"]));
     enqueue(&chain.orders, "order", 5..=5).await;
-    chain.orders.ok(&format!("unhold --queue {ROUTE}")).await;
+    chain.orders.ok(&format!("unhold --destination {ROUTE}")).await;
     chain.assert_receives(1..=5).await;
 }
 

@@ -199,7 +199,7 @@ impl Pipeline {
             "--schema=ledger --kafka-brokers={brokers} --kafka-topic={topic} --kafka-group={topic} --webhook={}",
             self.handler.url()
         );
-        let command = command.replace("SEND", &format!("--kafka-brokers={brokers} --queue-url=kafka:{topic}"));
+        let command = command.replace("SEND", &format!("--kafka-brokers={brokers} --destination=kafka:{topic}"));
         let command = command.replace("=BROKERS", &format!("={brokers}"));
         command.replace("RECEIVE", &receive).replace("TOPIC", topic).split(' ').map(str::to_owned).collect()
     }

@@ -175,7 +175,7 @@ async fn a_held_topic_gets_nothing() {
     let it = Pipeline::new(1).await;
     seed(&it.outbox, &[("a", "Placed")]).await;
     it.ok("run --drain SEND");
-    it.ok("hold --queue=kafka:TOPIC --reason=maintenance");
+    it.ok("hold --destination=kafka:TOPIC --reason=maintenance");
     seed(&it.outbox, &[("a", "Paid")]).await;
     it.ok("run --drain SEND");
     assert_eq!(statuses(&it).await, ["done", "pending"]);

@@ -281,7 +281,7 @@ impl Chain {
         // From here on, this is the procedure of docs/operations/repairing.md.
         self.billing.control(Server::stop).await;
         self.at_billing.iter().for_each(Process::kill);
-        self.orders.run(&["hold", "--queue", TO_BILLING, "--reason=chaos"]).await?;
+        self.orders.run(&["hold", "--destination", TO_BILLING, "--reason=chaos"]).await?;
         let is_idle = || async { count(&self.orders, "outbox WHERE status = 'processing'").await == 0 };
         eventually_within(TIMEOUT, "orders has released what it claimed before the hold", is_idle).await;
         self.billing.replace(backup).await;
@@ -292,7 +292,7 @@ impl Chain {
         let _killed_or_done = timeout(limit, self.restore(&[]).output()).await;
         let restored = self.restore_up_to(&["held", "unsent"], &[]).await;
         self.at_billing.iter().for_each(Process::restart);
-        self.orders.run(&["unhold", "--queue", TO_BILLING]).await?;
+        self.orders.run(&["unhold", "--destination", TO_BILLING]).await?;
 
         self.disturb_services().await;
         restored

@@ -85,13 +85,13 @@ impl Mirror {
             Self::CutOff => link.set(State::Cut),
             Self::Hangs => link.set(State::Stuck),
             Self::Slow => link.set(State::Slow(DELAY)),
-            Self::Held => run_until(outbox, &["hold", "--queue", MIRROR], is_held).await,
+            Self::Held => run_until(outbox, &["hold", "--destination", MIRROR], is_held).await,
         }
         sleep(outage).await;
         let overtaken = billing_overtakes_mirror(system).await;
         match self {
             Self::CutOff | Self::Hangs | Self::Slow => link.set(State::Open),
-            Self::Held => run_until(outbox, &["unhold", "--queue", MIRROR], &format!("NOT {is_held}")).await,
+            Self::Held => run_until(outbox, &["unhold", "--destination", MIRROR], &format!("NOT {is_held}")).await,
         }
         overtaken?;
         let caught_up = format!("SELECT FROM outbox_direct_consumer WHERE inbox = '{MIRROR}' AND behind_since IS NULL");

@@ -32,8 +32,8 @@ async fn on_a_standby_reading_commands_work_and_writing_ones_point_to_the_primar
 
     let looks: [&[&str]; 10] = [
         &["status"],
-        &["gates"],
-        &["gates", "--by-fingerprint"],
+        &["blocked"],
+        &["blocked", "--by-cause"],
         &["show", &dead, "--payload"],
         &["history", "order-1"],
         &["holds"],

@@ -8,7 +8,7 @@ use crate::fixture::{SENT_AN_HOUR_AGO, Shop, to};
 use crate::inbox::{Inbox, assert_has};
 
 fn command(queue: &Queue) -> String {
-    format!("resend missing --queue-url={} --since=1d --reason=lost --yes", queue.url())
+    format!("resend missing --destination={} --since=1d --reason=lost --yes", queue.url())
 }
 
 #[tokio::test]

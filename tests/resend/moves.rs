@@ -32,7 +32,7 @@ async fn shards<const N: usize>(route: &[usize]) -> [Shop; N] {
 }
 
 fn resend(shard: &Shop, queue: &Queue, options: &str) -> Ran {
-    shard.exits(0, &format!("resend missing --queue-url={} --no-hold --reason=lost {options}", queue.url()))
+    shard.exits(0, &format!("resend missing --destination={} --no-hold --reason=lost {options}", queue.url()))
 }
 
 fn drain(inbox: &Inbox, queue: &Queue) {
@@ -45,7 +45,7 @@ async fn backfill(inbox: &Inbox, shards: &[&Shop]) -> Vec<String> {
     for shard in shards {
         let reconcile = Outbox::on(&shard.database).env("CONSUMER_DATABASE_URL", inbox.database.url());
         let report = reconcile.run(&["reconcile", "--consumer-schema=ledger", "--older-than=0s", "--json"]);
-        let command = format!("resend missing --from=- --queue-url={} --no-hold --reason=lost --yes", queue.url());
+        let command = format!("resend missing --from=- --destination={} --no-hold --reason=lost --yes", queue.url());
         assert_has(&shard.run_with(&command, &report.stdout), "exit 0");
     }
     drain(inbox, &queue);

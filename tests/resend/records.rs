@@ -65,7 +65,7 @@ async fn the_roles_suffice() {
         let (logins, queue) = (Logins::on(postgres).await, Queue::fifo().await);
         seed(&logins.database().store().await, &[("a", "Paid")]).await;
         logins.execute(SENT_AN_HOUR_AGO).await;
-        let missing = format!("resend missing --queue-url={} --aggregate=a --reason=x --yes", queue.url());
+        let missing = format!("resend missing --destination={} --aggregate=a --reason=x --yes", queue.url());
         for (role, code, commands) in [
             ("operator", 0, &[AGAIN, &missing, "hold a --reason=x", "unhold a"][..]),
             ("reader", 0, &["resend list", "status", "history a", "check"]),

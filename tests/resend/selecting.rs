@@ -14,7 +14,7 @@ const REPORT: &str = r#"{"kind":"start","source":"shop"}
 
 async fn from_report(shop: &Shop, report: &str) -> (Ran, Vec<i64>) {
     let queue = Queue::fifo().await;
-    let ran = shop.run_with(&format!("resend missing --queue-url={} --from - --reason=x --yes", queue.url()), report);
+    let ran = shop.run_with(&format!("resend missing --destination={} --from - --reason=x --yes", queue.url()), report);
     (ran, queue.receive_all().await.iter().map(Received::outbox_id).collect())
 }
 
@@ -141,7 +141,7 @@ async fn a_report_that_reaches_a_purge_warns() {
 async fn the_warnings_of_a_report_precede_the_confirmation() {
     let (shop, queue) = (Shop::sent("a a a").await, Queue::fifo().await);
     let report = REPORT.replace(":2}", r#":2,"warnings":["a resend would apply them twice"]}"#);
-    let ran = shop.run_with(&format!("resend missing --queue-url={} --from - --dry-run", queue.url()), &report);
+    let ran = shop.run_with(&format!("resend missing --destination={} --from - --dry-run", queue.url()), &report);
     assert_has(&ran, "warning in the report: a resend would apply them twice");
 }
 

@@ -21,7 +21,7 @@ async fn a_resend_under_another_source_is_rejected() {
     for (aggregate, source) in [("a", "shop"), ("b", "other"), ("c", "shop")] {
         send(&shop, &queue, aggregate, source).await;
     }
-    let resend = format!("resend missing --queue-url={} --reason=lost --yes", queue.url());
+    let resend = format!("resend missing --destination={} --reason=lost --yes", queue.url());
     let rejected = shop.exits(1, &format!("{resend} --aggregate=b"));
     assert!(rejected.stderr.contains("message 3 was sent under source other"), "{rejected}");
     shop.exits(0, &format!("{resend} --aggregate=b --source=other"));

@@ -234,8 +234,8 @@ async fn a_function_whose_transaction_has_ended_is_a_gate_at_once_whatever_it_re
     running.stop().await;
 
     assert_eq!(app.texts("SELECT value FROM entries ORDER BY value COLLATE \"C\"").await, payloads);
-    let gates = app.run("gates --json").json();
-    let kinds: Vec<_> = gates["gates"].as_array().unwrap().iter().map(|gate| &gate["kind"]).collect();
+    let gates = app.run("blocked --dead --json").json();
+    let kinds: Vec<_> = gates["blocked"].as_array().unwrap().iter().map(|gate| &gate["kind"]).collect();
     assert_eq!(kinds, ["TransactionEnded"; 14]);
 }
 
@@ -293,7 +293,7 @@ async fn a_function_that_times_out_after_its_transaction_has_ended_is_a_gate() {
         running.stop().await;
 
         assert_eq!(app.entries().await, [payload]);
-        assert_eq!(app.run("gates --json").json()["gates"][0]["kind"], "TransactionEnded", "{payload}");
+        assert_eq!(app.run("blocked --dead --json").json()["blocked"][0]["kind"], "TransactionEnded", "{payload}");
     }
 }
 
@@ -317,7 +317,7 @@ async fn a_second_step_that_times_out_after_its_transaction_has_ended_is_a_gate(
     running.stop().await;
 
     assert_eq!(app.entries().await, ["cancel and hang"]);
-    assert_eq!(app.run("gates --json").json()["gates"][0]["kind"], "TransactionEnded");
+    assert_eq!(app.run("blocked --dead --json").json()["blocked"][0]["kind"], "TransactionEnded");
 }
 
 // P7

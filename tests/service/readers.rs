@@ -7,7 +7,7 @@ use test_support::program::Outbox;
 
 use crate::fixture::{App, assert_has, start};
 
-const COMMANDS: [&str; 8] = ["status", "show 1", "show 2", "history a", "gates", "blocked", "audit", "verify"];
+const COMMANDS: [&str; 7] = ["status", "show 1", "show 2", "history a", "blocked", "audit", "verify"];
 
 async fn role(app: &App) -> String {
     let role = format!("reader{:08x}", rand::random::<u32>());

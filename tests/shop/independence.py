@@ -128,7 +128,7 @@ def take_shipping_down(shop: Shop, seconds: float) -> None:
 
 def restore_shipping(shop: Shop, dump: Path, backup_time: str) -> None:
     """Follows docs/operations/repairing.md."""
-    shop.outbox("hold", "--queue", SHIPPING, *REASON)
+    shop.outbox("hold", "--destination", SHIPPING, *REASON)
     for name in ("shipping", "outbox-shipping"):
         stop(shop.processes.pop(name))
     shop.administer(f"DROP DATABASE {shop.prefix}_shipping WITH (FORCE)")
@@ -140,7 +140,7 @@ def restore_shipping(shop: Shop, dump: Path, backup_time: str) -> None:
     shop.start("shipping", EXAMPLE / "start", "shipping")
     until("shipping listens", lambda: is_listening(shop.port("shipping")))
     deploy(shop, "shipping")
-    shop.outbox("unhold", "--queue", SHIPPING, *REASON)
+    shop.outbox("unhold", "--destination", SHIPPING, *REASON)
     deadline = time.monotonic() + BACKLOG_TIMEOUT
     while code := shop.run_outbox(*restore, timeout=BACKLOG_TIMEOUT).returncode:
         assert code == 1 and time.monotonic() < deadline, f"`outbox restore` still exits with {code}"

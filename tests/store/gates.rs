@@ -1,6 +1,5 @@
 //! Gates: which there are, in which order, and what their errors have in common. P3
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ordered_outbox::internals::Fingerprint;
@@ -150,30 +149,6 @@ async fn filters_take_what_all_of_them_match() {
         assert_eq!(listed(&store, filter, GateOrder::OLDEST).await, expected, "{filter:?}");
         let deaths = store.deaths(filter).await.unwrap();
         assert_eq!(deaths.iter().map(|death| death.id).collect::<Vec<_>>(), expected, "{filter:?}");
-        let groups = store.gate_groups(filter).await.unwrap();
-        assert_eq!(groups.iter().map(|group| group.gates).sum::<u64>(), expected.len() as u64, "{filter:?}");
-    }
-}
-
-#[tokio::test]
-async fn groups_show_how_many_gates_have_one_cause_with_the_first_of_them_and_the_largest_group_first() {
-    for (postgres, _) in Postgres::all() {
-        let (_database, store) = three_gates(postgres).await;
-        execute(&store, "UPDATE outbox SET created_at = now() - interval '1 hour' WHERE id = 2").await;
-        let groups = store.gate_groups(&ALL).await.unwrap();
-        let events = |events: &[(&str, u64)]| -> BTreeMap<String, u64> {
-            events.iter().map(|(event, gates)| ((*event).to_owned(), *gates)).collect()
-        };
-        assert_eq!(groups.len(), 2);
-        let (large, unknown) = (&groups[0], &groups[1]);
-        assert_eq!((large.gates, large.waiting, large.sample_id), (2, 1, 1));
-        assert_eq!(large.text, "message * is too large: * bytes");
-        assert_eq!(large.sample_error.as_deref(), Some("message 1 is too large: 1000 bytes"));
-        assert_eq!(large.event_types, events(&[("placed", 1), ("paid", 1)]));
-        assert_eq!((large.oldest_seconds / 60.0) as u32, 60);
-        assert_eq!((unknown.gates, unknown.waiting, unknown.sample_id), (1, 2, 5));
-        assert_eq!(unknown.event_types, events(&[("placed", 1)]));
-        assert_eq!(unknown.fingerprint, Fingerprint::of("customer 999 is unknown").key());
     }
 }
 
@@ -188,7 +163,6 @@ async fn more_gates_than_one_statement_reads_are_all_seen() {
          SELECT 'order', 'order-' || n, 'e', '{}', 'dead', 'error ' || n FROM generate_series(1, 20003) AS n",
     )
     .await;
-    assert_eq!(store.gate_groups(&ALL).await.unwrap()[0].gates, 20_003);
     assert_eq!(store.deaths(&ALL).await.unwrap().len(), 20_003);
     assert_eq!(listed(&store, &ALL, GateOrder::NEWEST).await, (19_904..=20_003).rev().collect::<Vec<_>>());
     assert_eq!(listed(&store, &ALL, GateOrder::OLDEST).await, (1..=100).collect::<Vec<_>>());

@@ -8,7 +8,7 @@ use ordered_outbox::{MessageId, Store};
 use test_support::{Database, Postgres, eventually, execute, insert, migrate_to, seed};
 
 /// All of it that one look finds.
-const ONE_LOOK: HistoryPart = HistoryPart { before: None, since: None, limit: 100, within: Duration::ZERO };
+const ONE_LOOK: HistoryPart = HistoryPart { before: None, since: None, limit: 100 };
 
 fn ids(history: &History) -> Vec<MessageId> {
     history.messages.iter().map(|row| row.id).collect()
@@ -39,7 +39,7 @@ async fn sent_and_unsent_messages_far_back_are_on_the_first_page() {
 #[tokio::test]
 async fn a_page_holds_the_newest_and_the_next_one_what_is_before_them() {
     let (_database, store) = large("UPDATE outbox SET aggregate_id = 'order-1' WHERE id IN (50001, 50003)").await;
-    let mut part = HistoryPart { limit: 2, within: Duration::from_mins(1), ..ONE_LOOK };
+    let mut part = HistoryPart { limit: 2, ..ONE_LOOK };
     let mut pages = Vec::new();
     loop {
         let page = store.history("order-1", part).await.unwrap();

@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::cli::options::filter::FilterArgs;
 use crate::cli::options::page::{Cursor, Sort, cursor, order};
 use crate::cli::output::Output;
-use crate::display::gates::{error_cell, explanations_without_waits};
+use crate::display::gates::{error_cell, explanations};
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::display::suggestion::literal;
 use crate::display::text::{self, age, one_line};
@@ -325,7 +325,7 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, waits: Option<String>, ne
 
     let mut paragraphs = vec![text::fitted(header, rows.collect(), &["age", "event", "waiting"])];
     paragraphs.extend(waits);
-    paragraphs.extend(explanations_without_waits(&kinds));
+    paragraphs.extend(explanations(&kinds));
     paragraphs.extend(display::calls::summary(heads.iter().filter_map(|head| head.call)));
     paragraphs.push(next);
     paragraphs.join("\n\n")
@@ -349,7 +349,7 @@ pub(super) fn causes_text(causes: &[Cause], waits: Option<String>) -> String {
         text::fitted(["cause", "blocked", "waiting", "oldest", "sample", "why"], rows.collect(), &["sample", "oldest"]);
     let mut paragraphs = vec![table];
     paragraphs.extend(waits);
-    paragraphs.extend(explanations_without_waits(&KindCounts::total(causes.iter().map(|cause| &cause.kinds))));
+    paragraphs.extend(explanations(&KindCounts::total(causes.iter().map(|cause| &cause.kinds))));
     paragraphs.push(next_step(causes));
     paragraphs.join("\n\n")
 }

@@ -12,7 +12,7 @@ use crate::display::waits::{WaitRemedies, WaitWithCommands, lacks};
 use crate::inbox::effects::Effect;
 use crate::input::name::Name;
 use crate::input::time::moment;
-use crate::input::values::{Span, message_id};
+use crate::input::values::message_id;
 use crate::inspect::audit::Answered;
 use crate::inspect::behind::OwedMessages;
 use crate::inspect::history::{History, HistoryPart, resolutions};
@@ -42,9 +42,6 @@ pub(crate) struct HistoryArgs {
     /// Maximum messages to list, 1 to 10000
     #[arg(long, value_name = "MESSAGES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
-    /// Ignored; accepted for compatibility
-    #[arg(long, hide = true, value_name = "DURATION", default_value = "50ms", value_parser = Span::any)]
-    within: Span,
 }
 
 #[derive(Serialize)]
@@ -99,8 +96,8 @@ async fn print(
     database: &DatabaseArgs,
     output: Output,
 ) -> anyhow::Result<()> {
-    let HistoryArgs { aggregate, since, before, limit, within } = args;
-    let part = HistoryPart { before, since: None, limit, within: within.0 };
+    let HistoryArgs { aggregate, since, before, limit } = args;
+    let part = HistoryPart { before, since: None, limit };
 
     let store = database.open().await?;
     let aggregate = aggregate.resolve(HoldKind::Aggregate, &store).await?;

@@ -30,12 +30,8 @@ pub(crate) struct FilterArgs {
     /// Whose head is of this event type
     #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = Name::parse)]
     event_type: Option<Name>,
-    /// Gates with this error fingerprint (the error without ids, numbers and quoted strings): its text,
-    /// or the hex key from `outbox gates`
-    #[arg(long, help_heading = FILTERS, value_name = "FINGERPRINT", value_parser = name, hide = true)]
-    fingerprint: Option<String>,
     /// Blocked heads with this cause, dead or not: its text, or the hex key from `outbox blocked`
-    #[arg(long, help_heading = FILTERS, value_name = "CAUSE", value_parser = name, conflicts_with = "fingerprint")]
+    #[arg(long, help_heading = FILTERS, value_name = "CAUSE", value_parser = name)]
     cause: Option<String>,
     /// Only gates: leave out the heads that are not dead
     #[arg(long, help_heading = FILTERS)]
@@ -93,40 +89,37 @@ impl FilterArgs {
         Ok(if is_gated { typed } else { filter })
     }
 
-    /// Explains an empty selection, if `--cause` or `--fingerprint` names one that nothing has.
+    /// Explains an empty selection, if `--cause` names one that nothing has.
     ///
     /// It gives the keys of similar ones, and never selects them: a command with the error of one message
     /// would otherwise resolve all others with that cause.
     pub(crate) async fn unknown_cause(&self, store: &Store) -> Result<Option<String>, StoreError> {
-        let Some(typed) = self.cause.as_ref().or(self.fingerprint.as_ref()) else { return Ok(None) };
+        let Some(typed) = &self.cause else { return Ok(None) };
         let heads = blocked::select(store, &GateFilter::default(), true).await?;
-        let known =
-            heads.iter().filter_map(|head| if self.has_cause() { Some(&*head.cause) } else { head.fingerprint() });
-        let known: BTreeSet<_> = known.collect();
+        let known: BTreeSet<_> = heads.iter().map(|head| &*head.cause).collect();
         if known.iter().any(|cause| cause.is(typed)) {
             return Ok(None);
         }
-        let (option, command) = if self.has_cause() { ("cause", "blocked") } else { ("fingerprint", "gates") };
+
         // A key consists of hex digits, which can also be letters of a word.
         let is_key = typed.len() == 8 && typed.bytes().all(|byte| byte.is_ascii_hexdigit());
         let similar =
             known.iter().filter(|cause| !is_key && cause.resembles(typed)).take(MAX_SUGGESTIONS).map(|cause| {
                 // A response may quote a payload.
-                format!("--{option} {} ({})", cause.key(), shortened(&one_line(without_response(cause.text())), 100))
+                format!("--cause {} ({})", cause.key(), shortened(&one_line(without_response(cause.text())), 100))
             });
         let similar: Vec<_> = similar.collect();
         Ok(Some(if similar.is_empty() {
-            format!("no such {option} exists: `outbox {command} --by-{option}` lists all")
+            "no such cause exists: `outbox blocked --by-cause` lists all".to_owned()
         } else {
-            format!("no {option} has exactly this text: use its key, such as {}", similar.join(" or "))
+            format!("no cause has exactly this text: use its key, such as {}", similar.join(" or "))
         }))
     }
 
     fn read(&self, spelling: fn(&str) -> &str) -> GateFilter {
         let [aggregate, aggregate_type, event_type] = [&self.aggregate, &self.aggregate_type, &self.event_type]
             .map(|name| name.as_ref().map(|name| spelling(name.typed()).to_owned()));
-        let (fingerprint, older_than) =
-            (self.fingerprint.clone().or_else(|| self.cause.clone()), self.older_than.map(|span| span.0));
+        let (fingerprint, older_than) = (self.cause.clone(), self.older_than.map(|span| span.0));
         GateFilter { aggregate, aggregate_type, event_type, fingerprint, older_than }
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct What {
     aggregate_type: Option<(HoldKind, Name)>,
     /// All messages for this destination, by name (sns:NAME for a topic), URL, ARN, kafka:TOPIC, inbox:SCHEMA or
     /// webhook:URL
-    #[arg(long = "destination", alias = "queue")]
+    #[arg(long = "destination")]
     #[arg(group = "what", value_name = "NAME", value_parser = parser(HoldKind::Queue))]
     queue: Option<(HoldKind, Name)>,
 }

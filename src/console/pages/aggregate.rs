@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::State;
@@ -63,7 +62,7 @@ pub(crate) async fn show(
 ) -> Result<Page, Failure> {
     let live = app.live(&outbox)?;
 
-    let part = HistoryPart { before, since: None, limit: PAGE_SIZE, within: Duration::ZERO };
+    let part = HistoryPart { before, since: None, limit: PAGE_SIZE };
     let history = inspect::history(&live.store, &id, part).await?;
     let unordered =
         if before.is_none() { inspect::unordered(&live.store, &id, MAX_UNORDERED).await? } else { Vec::new() };

@@ -1,4 +1,4 @@
--- Called by inspect::gates and inspect::gate_groups. Dead heads in id order after $1, at most $2; of the aggregate $3, the aggregate type $4 or the event type $5 alone, or older than $6 seconds, where these are given. With $7, also dead messages behind a head.
+-- Called by inspect::gates. Dead heads in id order after $1, at most $2; of the aggregate $3, the aggregate type $4 or the event type $5 alone, or older than $6 seconds, where these are given. With $7, also dead messages behind a head.
 -- Locks nothing.
 -- Zero rows: no aggregate is gated, or the last page was read.
 SELECT d.id AS "id!",

@@ -1,4 +1,4 @@
--- Called by inspect::gates and inspect::gate_groups. What waits behind each of the dead heads $1: how many rows, at most $2 of them counted, and since when the oldest.
+-- Called by inspect::gates. What waits behind each of the dead heads $1: how many rows, at most $2 of them counted, and since when the oldest.
 -- Locks nothing.
 -- Never fewer rows than heads that are there.
 SELECT d.id AS "id!",

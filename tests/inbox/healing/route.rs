@@ -12,8 +12,8 @@ use tokio::process::Child;
 use crate::fixture::assert_has;
 
 pub(super) const DRAIN: &str = "run --drain --route=order=inbox:ledger@bank";
-pub(super) const HOLD: &str = "hold --queue=inbox:ledger@bank --reason=test";
-pub(super) const UNHOLD: &str = "unhold --queue=inbox:ledger@bank";
+pub(super) const HOLD: &str = "hold --destination=inbox:ledger@bank --reason=test";
+pub(super) const UNHOLD: &str = "unhold --destination=inbox:ledger@bank";
 
 pub(super) struct Route {
     pub(super) outbox: Store,

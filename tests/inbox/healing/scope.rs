@@ -6,7 +6,7 @@ use super::route::{DRAIN, Route, sql};
 use crate::fixture::shop::NEAR;
 
 const ADD: &str = "consumer add inbox:ledger@bank --aggregate-type=order --reason=test";
-const RESEND: &str = "resend missing --queue-url=inbox:ledger@bank --aggregate=a --reason=test --yes";
+const RESEND: &str = "resend missing --destination=inbox:ledger@bank --aggregate=a --reason=test --yes";
 
 /// Placed and Paid went to another inbox, two days ago and one day ago.
 async fn with_history() -> Route {

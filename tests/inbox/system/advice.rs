@@ -83,7 +83,7 @@ fn restores(system: &System) -> [(Shell, &'static str); 2] {
 async fn a_restore_says_how_to_release_its_hold() {
     let system = after_losing(2).await;
     for (shell, restore) in restores(&system) {
-        system.ok("hold --queue=inbox:ledger@bank --service=shop --reason=restore");
+        system.ok("hold --destination=inbox:ledger@bank --service=shop --reason=restore");
         assert_has(&shell.follow(&shell.paste(restore), "unhold", ""), "is no longer held\nexit 0");
     }
 }
@@ -130,7 +130,6 @@ async fn a_new_inbox_is_told_to_migrate() {
 const PLACEHOLDERS: &[(&str, &str)] = &[
     ("row:{} {}", "row:1"),
     ("--cause {}", "--cause KEY"),
-    ("--fingerprint {}", "--fingerprint KEY"),
     ("{subcommand} --schema {} {options}", "migrate --schema ledger --inbox"),
     ("{subcommand} --service={}", "--help"),
     ("reconcile{more}", "reconcile"),
@@ -154,7 +153,6 @@ const PLACEHOLDERS: &[(&str, &str)] = &[
     ("--override={}", "--override=NotApplied"),
     ("{key}", "0123abcd"),
     ("KEY", "0123abcd"),
-    ("{command} --by-{option}", "blocked --by-cause"),
     ("{path}", "status"),
     ("blocked {}", "blocked"),
     ("ID", "1"),

@@ -52,7 +52,7 @@ async fn a_new_inbox_of_the_file_needs_a_migration() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_in_a_reason_is_not_completed() {
     let system = System::new("").await;
-    let reason = "see `outbox gates` first";
+    let reason = "see `outbox blocked` first";
     assert_has(&system.program().run(&["hold", "a", "--service=shop", "--reason", reason]), "exit 0");
     for command in ["audit", "holds", "history a", "show 1", "blocked", "blocked --by-cause"] {
         assert_has(&system.ok(&format!("{command} --service=shop")), reason);

@@ -114,9 +114,7 @@ async fn a_login_that_can_read_the_tables_can_inspect_a_gate() {
     test_support::seed(&store, &[("a", "Placed")]).await;
     test_support::kill(&store, |_| "broken".to_owned()).await;
     for login in [shop, bank] {
-        for command in
-            ["status", "gates", "blocked", "show 1", "history a", "holds", "audit", "verify", "consumer list"]
-        {
+        for command in ["status", "blocked", "show 1", "history a", "holds", "audit", "verify", "consumer list"] {
             assert_has(&services.run(Some(login), &format!("{command} --service={shop}")), "exit 0");
         }
     }

@@ -30,7 +30,7 @@ pub(super) enum Command {
     Missing {
         /// The consumer's SQS FIFO queue, or kafka:TOPIC or inbox:SCHEMA as in --route; routes and
         /// subscription filters do not apply
-        #[arg(long = "destination", alias = "queue-url", value_name = "URL", value_parser = name)]
+        #[arg(long = "destination", value_name = "URL", value_parser = name)]
         queue_url: String,
         /// The missing messages in this output of `outbox reconcile --json`; `-` is standard input
         #[arg(long, help_heading = SELECTION, value_name = "FILE", conflicts_with_all = FILTERS)]
