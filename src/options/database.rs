@@ -161,11 +161,6 @@ impl DatabaseArgs {
         Ok(store)
     }
 
-    /// Like `open_unchecked`, but stays in the URL's schema even if the only outbox is elsewhere.
-    pub(crate) async fn open_to_install(&self) -> anyhow::Result<Store> {
-        Ok(Store::log_in_by(self.login()?.without_schema_fallback(), CONNECTIONS).await?)
-    }
-
     /// The credentials. Files are reread and tokens signed again when the server requires new ones.
     pub(crate) fn login(&self) -> anyhow::Result<Login> {
         if let Some(login) = self.login_of_application() {
@@ -411,12 +406,12 @@ impl ConsumerDatabaseArgs {
     }
 }
 
-/// The credentials of a consumer. A mistyped schema must not select another inbox.
+/// The credentials of a consumer.
 pub(crate) fn consumer_login(database: &DatabaseArgs) -> anyhow::Result<Login> {
     if database.login_of_application().is_none() {
         Login::check_setting(database.url_variable(), &database.url()?).map_err(BadUsage::new)?;
     }
-    Ok(database.login()?.without_schema_fallback())
+    database.login()
 }
 
 /// Where the new shard of a move is.
@@ -446,8 +441,7 @@ impl NewShardArgs {
         let of_new_shard = |problem: String| format!("new shard{schema}: {problem}");
         Login::check_url(&database.url()?).map_err(|error| BadUsage::new(of_new_shard(error.naming(NEW_SHARD_URL))))?;
 
-        // A mistyped schema must not select another outbox.
-        let login = database.login()?.without_schema_fallback();
+        let login = database.login()?;
         let failed = |error: StoreError| anyhow::anyhow!(of_new_shard(error.naming(NEW_SHARD_URL)));
         let store = Store::log_in_by(login, CONNECTIONS).await.map_err(failed)?;
         store.check_writable().await.map_err(failed)?;

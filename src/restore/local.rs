@@ -75,7 +75,7 @@ async fn senders(store: &Store) -> Result<Vec<Sender>, StoreError> {
 /// Opens every outbox and inbox. Also returns what it cannot repair: consumers without an inbox.
 pub(super) async fn find(request: &Request) -> Result<(Vec<Local>, Vec<Decision>), RestoreError> {
     const SUBJECT: &str = "the restored database";
-    let store = Store::log_in_by(request.database.clone().without_schema_fallback(), 1).await.map_err(at(SUBJECT))?;
+    let store = Store::log_in_by(request.database.clone(), 1).await.map_err(at(SUBJECT))?;
     store.check_writable().await.map_err(at(SUBJECT))?;
     let found = schemas(&store).await.map_err(at(SUBJECT))?;
     store.close().await;

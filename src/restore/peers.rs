@@ -135,7 +135,7 @@ async fn open_producer(peer: &Peer) -> Result<(Store, String), RestoreError> {
 
 async fn connect(peer: &Peer, schema: Option<&str>, subject: &str) -> Result<Store, RestoreError> {
     // A name must never lead to another schema's outbox.
-    let login = schema.into_iter().fold(peer.login.clone().without_schema_fallback(), Login::in_schema);
+    let login = schema.into_iter().fold(peer.login.clone(), Login::in_schema);
     let opened = Store::log_in_by(login, 1).await;
     opened.map_err(|error| at(subject)(error.naming("its database URL")))
 }

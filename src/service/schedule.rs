@@ -129,7 +129,7 @@ impl ReconcileSchedule {
         };
         let pair = Pair {
             producer,
-            consumer: self.login.clone().in_schema(&self.inbox_schema).without_schema_fallback(),
+            consumer: self.login.clone().in_schema(&self.inbox_schema),
             consumer_setting: "the URL of its `ReconcileSchedule`".to_owned(),
             scope,
             declared: Some(declared),

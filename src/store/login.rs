@@ -159,14 +159,6 @@ impl Login {
         self
     }
 
-    /// Uses the URL's schema even if the database's only outbox is in another one.
-    #[must_use]
-    #[doc(hidden)]
-    pub const fn without_schema_fallback(mut self) -> Self {
-        self.schema.is_strict = true;
-        self
-    }
-
     /// `None` if the URL cannot be read now.
     pub(crate) fn address(&self) -> Option<Address> {
         let url = self.url()?;
@@ -319,37 +311,16 @@ pub(super) struct SchemaChoice {
     pub(super) explicit: Option<String>,
     /// Takes precedence over everything, if it contains an installation.
     pub(super) preferred: Option<String>,
-    /// Use the URL's schema even if the only outbox is elsewhere.
-    pub(super) is_strict: bool,
 }
 
 impl SchemaChoice {
     /// `None` leaves `search_path` unchanged. Queries `catalog` only if there are two candidates.
     pub(super) async fn select(&self, in_url: Option<String>, catalog: &Store) -> Result<Option<String>, StoreError> {
-        let may_ignore_url = in_url.is_some() && self.explicit.is_none() && !self.is_strict;
         let named = self.explicit.clone().or(in_url);
-        if !may_ignore_url && self.preferred.is_none() {
-            return Ok(named);
-        }
+        let Some(preferred) = &self.preferred else { return Ok(named) };
 
-        let found = sqlx::query_file!("src/store/sql/installations.sql")
-            .fetch_all(catalog.executor())
-            .await
-            .map_err(failed("search for the outbox"))?;
-        let is_installed = |schema: Option<&String>| found.iter().any(|found| Some(&found.schema) == schema);
-        if is_installed(self.preferred.as_ref()) {
-            return Ok(self.preferred.clone());
-        }
-
-        // Version 0.1.0 ignored `?schema=`, and created its outbox in the role's search_path.
-        let outboxes: Vec<_> = found.iter().filter(|found| found.is_outbox).collect();
-        match outboxes[..] {
-            [only] if may_ignore_url && only.is_in_search_path && !is_installed(named.as_ref()) => {
-                let schema = only.schema.as_str();
-                tracing::warn!(schema, "the schema in the database URL has no outbox; using the only one");
-                Ok(Some(schema.to_owned()))
-            }
-            _ => Ok(named),
-        }
+        let query = sqlx::query_file_scalar!("src/store/sql/is_installed.sql", preferred);
+        let is_installed = query.fetch_one(catalog.executor()).await.map_err(failed("search for the outbox"))?;
+        Ok(if is_installed { Some(preferred.clone()) } else { named })
     }
 }

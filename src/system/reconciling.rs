@@ -74,7 +74,7 @@ impl Link<'_> {
             Err(error) => {
                 let problem = sentence(&error);
                 let login = database.login_by_url().unwrap_or_else(|_| Login::new(move || Err(problem.clone().into())));
-                (login.without_schema_fallback(), Some(database.url_variable().to_owned()))
+                (login, Some(database.url_variable().to_owned()))
             }
         };
 

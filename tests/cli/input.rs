@@ -108,14 +108,13 @@ async fn status_shows_whitespace_in_an_unrouted_type() {
 }
 
 #[tokio::test]
-async fn the_only_outbox_is_used_despite_the_schema_in_the_url() {
+async fn a_mistyped_schema_in_the_url_selects_no_other_outbox() {
     let database = Database::new().await;
     let outbox = || with_url(&format!("{}?schema=app", database.url()));
-    succeeds(outbox(), &["migrate"]);
-    succeeds(outbox().stdin(LINE), &["enqueue", "-"]);
-    assert!(succeeds(outbox(), &["run", "--drain", "--to=stdout"]).contains(" order "));
+
+    fails(outbox().stdin(LINE), &["enqueue", "-"], 1, "no outbox in schema app, but schema public has one");
+    fails(outbox(), &["migrate"], 1, "--another");
     assert_eq!(schemas_with(&database, "outbox").await, ["public"]);
-    fails(outbox(), &["status", "--schema=app"], 1, "no outbox in schema app");
 }
 
 #[tokio::test]

@@ -93,11 +93,7 @@ fn print(wanted: &Installation, database: &DatabaseArgs, output: Output) -> anyh
 
 /// Applies what is missing, and repairs drift.
 async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
-    let store = if wanted.allows_another || wanted.is_consumer {
-        database.open_to_install().await?
-    } else {
-        database.open_unchecked().await?
-    };
+    let store = database.open_unchecked().await?;
 
     if store.is_pooled() {
         anyhow::bail!(

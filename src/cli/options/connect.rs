@@ -70,6 +70,6 @@ impl Connect {
             Some(service) => database.login_by_name(Some(service), self.get("schema")),
             None => database.login_with(self.get("url-file"), self.get("url-env"), self.get("schema")),
         };
-        Ok(login.with_context(|| format!("--connect {}", self.name))?.without_schema_fallback())
+        login.with_context(|| format!("--connect {}", self.name))
     }
 }
