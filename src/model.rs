@@ -1,18 +1,18 @@
 //! Types and rules without I/O, shared by the store, the dispatcher and the publishers.
 
-pub mod backoff;
+pub(crate) mod backoff;
 pub(crate) mod bottleneck;
 pub(crate) mod cause;
-pub mod check;
+pub(crate) mod check;
 pub mod config;
 pub(crate) mod crash;
 pub(crate) mod event_type;
-pub mod fingerprint;
+pub(crate) mod fingerprint;
 pub(crate) mod gate_kind;
 pub(crate) mod listen;
 pub(crate) mod locator;
 pub(crate) mod moment;
-pub mod outcome;
+pub(crate) mod outcome;
 pub(crate) mod reply;
 pub(crate) mod server;
 pub(crate) mod setting;

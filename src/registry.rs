@@ -54,13 +54,13 @@ pub struct InTrouble {
 
 /// The aggregates that wait because their type has no route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct WaitsForRoute {
+pub(crate) struct WaitsForRoute {
     /// The type without a route.
-    pub aggregate_type: String,
+    pub(crate) aggregate_type: String,
     /// How many aggregates wait.
-    pub aggregates: i64,
+    pub(crate) aggregates: i64,
     /// Up to three of them.
-    pub first: Vec<String>,
+    pub(crate) first: Vec<String>,
 }
 
 /// An outage or a missing route that a dispatcher reports.

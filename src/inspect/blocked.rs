@@ -118,11 +118,6 @@ impl Blocked {
         matches!(self.state, HeadState::Dead | HeadState::Deferred | HeadState::Failing)
     }
 
-    /// The fingerprint of its whole error, if it is dead.
-    pub(crate) fn fingerprint(&self) -> Option<&Fingerprint> {
-        (self.state == HeadState::Dead).then(|| &**self.gate_fingerprint.as_ref().unwrap_or(&self.cause))
-    }
-
     /// The filter's fingerprint may name the cause, or a gate's fingerprint.
     pub(crate) fn matches(&self, filter: &GateFilter) -> bool {
         let allows = |wanted: &Option<String>, name: &str| wanted.as_ref().is_none_or(|wanted| wanted == name);

@@ -1,6 +1,6 @@
 //! Gates: the dead heads, why they died, and what waits behind them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};

@@ -98,11 +98,11 @@ const MOST: i64 = 10_000;
 
 /// Messages that were tried and are neither sent nor skipped, up to 10,000 of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Left {
+pub(crate) struct Left {
     /// Dead ones.
-    pub dead: i64,
+    pub(crate) dead: i64,
     /// Those that wait for another try, or are on their way.
-    pub tried: i64,
+    pub(crate) tried: i64,
 }
 
 /// What is left of all that was tried, by whichever dispatcher.

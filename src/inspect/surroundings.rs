@@ -5,23 +5,23 @@ use crate::telemetry::scope;
 
 /// The schema that a connection uses, and its neighbours.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Surroundings {
+pub(crate) struct Surroundings {
     /// The database.
-    pub database: String,
+    pub(crate) database: String,
     /// The schema of the outbox, or the one that would get it. `None`: none of those in the role's `search_path` exists.
-    pub schema: Option<String>,
+    pub(crate) schema: Option<String>,
     /// Whether it has an outbox.
-    pub has_outbox: bool,
+    pub(crate) has_outbox: bool,
     /// Other schemas that have one.
-    pub others: Vec<String>,
+    pub(crate) others: Vec<String>,
     /// Whether it has a table or view named `outbox` that no migration of this program made.
-    pub has_foreign_table: bool,
+    pub(crate) has_foreign_table: bool,
 }
 
 impl Surroundings {
     /// Database and schema, for people.
     #[must_use]
-    pub fn place(&self) -> String {
+    pub(crate) fn place(&self) -> String {
         match &self.schema {
             Some(schema) => format!("database {}, schema {schema}", self.database),
             None => format!("database {}, without a schema in search_path", self.database),
@@ -30,7 +30,7 @@ impl Surroundings {
 
     /// Where the outbox may be instead, in one sentence with the remedy; if there is none where the connection searches.
     #[must_use]
-    pub fn missing(&self) -> Option<String> {
+    pub(crate) fn missing(&self) -> Option<String> {
         let schema =
             self.schema.as_deref().map_or("any schema of search_path".to_owned(), |name| format!("schema {name}"));
         let nothing = format!("database {} has no outbox in {schema}", self.database);

@@ -14,7 +14,7 @@ use crate::store::{
     Replaced, Session, Store, StoreError,
 };
 use crate::without_inbox::{self, Assignment, LateMessage, Refusal, Resolution};
-use crate::{dispatcher, inbox, inspect, operator, registry, resend, schema};
+use crate::{dispatcher, inbox, inspect, operator, registry, schema};
 
 /// Makes a method of each line, which calls the function of the same name in that module.
 macro_rules! forward {

@@ -40,8 +40,7 @@ impl Backoff {
 
 /// A uniformly random delay between zero and `ceiling`.
 #[must_use]
-#[doc(hidden)]
-pub fn jitter(ceiling: Duration) -> Duration {
+pub(crate) fn jitter(ceiling: Duration) -> Duration {
     ceiling.mul_f64(rand::rng().random_range(0.0..=1.0))
 }
 

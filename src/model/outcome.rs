@@ -7,12 +7,11 @@ use crate::model::backoff::{Backoff, jitter};
 use crate::model::url_secrets::without_url_secrets;
 
 /// Maximum length of a stored error, in characters.
-pub const MAX_ERROR_CHARS: usize = 500;
+pub(crate) const MAX_ERROR_CHARS: usize = 500;
 
 /// Maximum retry delay after a partial destination failure or a missing route. During a full outage,
 /// the circuit breaker schedules retries instead.
-#[doc(hidden)]
-pub const MAX_OUTAGE_WAIT: Duration = Duration::from_secs(30);
+pub(crate) const MAX_OUTAGE_WAIT: Duration = Duration::from_secs(30);
 
 /// Starts the `last_error` of [`ErrorCode::HandlerFailed`]. Programs up to 0.3.0 have only this text.
 pub(crate) const HANDLER_FAILED: &str = "handler failed: ";

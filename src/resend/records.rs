@@ -60,22 +60,22 @@ impl Resend {
 
 /// One message was resent or copied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct Resent {
+#[expect(clippy::struct_field_names, reason = "they are the keys of the JSON output")]
+pub(crate) struct Resent {
     /// The original.
-    pub message_id: MessageId,
+    pub(crate) message_id: MessageId,
     /// The resend.
-    pub resend_id: i64,
+    pub(crate) resend_id: i64,
     /// When that was recorded.
-    pub resent_at: DateTime<Utc>,
+    pub(crate) resent_at: DateTime<Utc>,
     /// The copy, if one was made.
-    pub copy_id: Option<MessageId>,
+    pub(crate) copy_id: Option<MessageId>,
     /// Otherwise, the queue that accepted it.
-    pub queue: Option<String>,
+    pub(crate) queue: Option<String>,
     /// The operator.
-    pub by: String,
+    pub(crate) by: String,
     /// The reason given.
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 /// Up to 100 resends: unfinished ones first, then the newest.

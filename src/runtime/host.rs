@@ -65,7 +65,10 @@ impl Host {
             match self {
                 Self::Program => warn!(queue, check, %state, "{}", completed(finding)),
                 Self::Service(part) => {
-                    warn!(outbox = part.name(), queue, check, finding, "a check at the service's startup has a finding")
+                    warn!(
+                        outbox = part.name(),
+                        queue, check, finding, "a check at the service's startup has a finding"
+                    );
                 }
             }
         }

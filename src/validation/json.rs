@@ -15,7 +15,7 @@ struct Object<'a> {
 ///
 /// # Errors
 /// A description that follows a subject, as in "the payload ...".
-pub fn check(json: &str) -> Result<(), String> {
+pub(crate) fn check(json: &str) -> Result<(), String> {
     let mut objects: Vec<Object<'_>> = Vec::new();
     let mut rest = json;
 

@@ -104,13 +104,13 @@ pub enum Refusal {
 
 /// Where the marks of consumers are.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Marks {
+pub(crate) struct Marks {
     /// The database.
-    pub database: String,
+    pub(crate) database: String,
     /// Whether the schema has some in which this connection creates tables.
-    pub are_here: bool,
+    pub(crate) are_here: bool,
     /// Other schemas that have some.
-    pub others: Vec<String>,
+    pub(crate) others: Vec<String>,
 }
 
 /// Whether `migrate_consumer` has created the record of late messages in this schema.

@@ -13,7 +13,7 @@ fn unreachable() -> String {
 #[tokio::test]
 async fn without_a_database_url_every_subcommand_says_how_to_give_one() {
     let queue = Queue::fifo().await;
-    let commands: [&[&str]; 10] = [
+    let commands: [&[&str]; 9] = [
         &["migrate"],
         &["run", "--queue-url", queue.url()],
         &["enqueue", "--aggregate-type=a", "--aggregate-id=b", "--event-type=c", "--payload=1"],

@@ -108,7 +108,7 @@ fn a_command_line_that_is_not_understood_is_bad_usage() {
     insta::assert_snapshot!(
         [refused(&[]), refused(&["stauts"]), refused(&["status", "--jsno"]), refused(&["skip", "7", "--json"])].join("\n"),
         @r#"
-    stderr: outbox: 'outbox' requires a subcommand [subcommands: dev, migrate, adopt, check, run, receive, enqueue, status, console, blocked, gates, show, history, retry, replace, skip, unskip, stop-waiting, hold, unhold, holds, audit, verify, reconcile, resend, acknowledge, restore, move, repartition, purge, erase, recover, source, consumer, help]; see `outbox --help`
+    stderr: outbox: 'outbox' requires a subcommand [subcommands: dev, migrate, adopt, check, run, receive, enqueue, status, console, blocked, show, history, retry, replace, skip, unskip, stop-waiting, hold, unhold, holds, audit, verify, reconcile, resend, acknowledge, restore, move, repartition, purge, erase, recover, source, consumer, help]; see `outbox --help`
     exit 2
     stderr: outbox: unrecognized subcommand 'stauts'; some similar subcommands exist: 'audit', 'status'; see `outbox --help`
     exit 2
@@ -168,12 +168,4 @@ fn the_short_help_fits_a_screen() {
         assert!(short.lines().count() <= 32 && short.contains("--help` lists all"), "{command}: {short}");
     }
     assert!(help("run -h").contains("Example:\n  outbox run"));
-}
-
-#[test]
-fn the_help_teaches_only_blocked_and_the_cause() {
-    for command in ["--help", "blocked", "retry", "replace", "skip"] {
-        let help = Outbox::new().run(&[command, "--help"]).stdout;
-        assert!(help.contains("blocked") && !help.contains("fingerprint") && !help.contains("\n  gates "), "{help}");
-    }
 }

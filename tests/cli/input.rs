@@ -112,7 +112,8 @@ async fn a_mistyped_schema_in_the_url_selects_no_other_outbox() {
     let database = Database::new().await;
     let outbox = || with_url(&format!("{}?schema=app", database.url()));
 
-    fails(outbox().stdin(LINE), &["enqueue", "-"], 1, "no outbox in schema app, but schema public has one");
+    fails(outbox(), &["status"], 1, "no outbox in schema app, but schema public has one");
+    fails(outbox().stdin(LINE), &["enqueue", "-"], 1, "no outbox");
     fails(outbox(), &["migrate"], 1, "--another");
     assert_eq!(schemas_with(&database, "outbox").await, ["public"]);
 }

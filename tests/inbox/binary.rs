@@ -67,7 +67,7 @@ async fn a_marked_body_that_is_not_base64_is_a_gate() {
     )
     .await;
     Outbox::on(&database).run(&["run", "--drain", "--webhook", &handler.url()]);
-    assert_has(&Outbox::on(&database).run(&["blocked"]), "is not Base64");
+    assert_has(&Outbox::on(&database).run(&["show", "1"]), "is not Base64");
     assert!(handler.requests().is_empty());
 }
 

@@ -96,7 +96,7 @@ async fn each_role_can_do_only_its_work() {
     }
     for (role, commands) in [
         ("dispatcher", "run --drain --to=stdout,verify"),
-        ("reader", "gates,show shop/1,history a,verify"),
+        ("reader", "blocked,show shop/1,history a,verify"),
         (
             "operator",
             "replace shop/1 --remove-header=outbox:id --out-of-order --reason=x,erase shop/2 --reason=x --yes",

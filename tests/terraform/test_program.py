@@ -144,6 +144,7 @@ class LeastPrivilege(WithProgram):
         outbox.run("run", "--to=stdout", "--drain")
         # A resend would first wait for the deduplication window.
         psql(self.database, "UPDATE shop.outbox SET done_at = done_at - interval '1 hour'")
-        outbox.run("resend", "missing", "--destination", consumer["queue_url"], "--aggregate=a", "--reason=test", "--yes")
+        queue = consumer["queue_url"]
+        outbox.run("resend", "missing", "--destination", queue, "--aggregate=a", "--reason=test", "--yes")
         self.assertEqual(self.receive(self.inbox(), "topic", 1), {"a": ["OrderPaid"]})
         self.assert_calls(outbox, consumer["resend_policy_arn"])

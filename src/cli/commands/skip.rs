@@ -17,7 +17,7 @@ pub(crate) struct SkipArgs {
     target: Target,
     /// In an inbox: select done messages without a record of `outbox_apply` instead of gates, such as
     /// those from before the handler called it. Needs a filter, such as --older-than
-    #[arg(long, conflicts_with_all = ["id", "fingerprint", "cause", "dead", "include_blocked"])]
+    #[arg(long, conflicts_with_all = ["id", "cause", "dead", "include_blocked"])]
     unapplied: bool,
     /// Reason, stored with the message and in the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank)]

@@ -23,8 +23,7 @@ pub(crate) struct Target {
 }
 
 /// The options of [`FilterArgs`].
-pub(crate) const FILTERS: [&str; 7] =
-    ["aggregate", "aggregate_type", "event_type", "fingerprint", "cause", "dead", "older_than"];
+pub(crate) const FILTERS: [&str; 6] = ["aggregate", "aggregate_type", "event_type", "cause", "dead", "older_than"];
 
 // Set per option: a heading on the struct would also apply to the options after it.
 const MANY: &str = "Bulk actions";

@@ -50,6 +50,7 @@ impl Settlement {
 
 /// Whether a result was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(clippy::enum_variant_names, reason = "the usual result, beside two failures")]
 pub enum Finalized {
     /// The result was written.
     Finalized,
