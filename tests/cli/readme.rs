@@ -62,7 +62,8 @@ async fn outbox_dev_then_prints_a_new_message_in_the_same_shell() {
     let [_, to_sqs, dev] = shell_blocks();
     let mut dev = shell(&checkout, &queue, &format!("{to_sqs}\nexec {dev}")).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines();
-    let mut next = async || tokio::time::timeout(STALL_TIMEOUT, lines.next_line()).await.unwrap().unwrap().unwrap();
+    // The first line follows two migrations and the creation of a server.
+    let mut next = async || tokio::time::timeout(4 * STALL_TIMEOUT, lines.next_line()).await.unwrap().unwrap().unwrap();
     while !next().await.starts_with("ready") {}
 
     let url = std::fs::read_to_string(checkout.path().join(".outbox/database-url")).unwrap();
