@@ -24,7 +24,6 @@ NEW = "outbox_deduplicate('billing', '0123456789ab-' || id, 'order', 'order-' ||
 BODY = "x" * 1000
 VARIANTS = {
     "mark_only": (RELEASED, OLD),
-    "consume": (SCHEMA, OLD),
     "deduplicate": (SCHEMA, NEW),
     "purging": (SCHEMA + "UPDATE outbox_consumer_settings SET retention = '0';", NEW),
     "assigned": (SCHEMA + "INSERT INTO outbox_consumer_assignments VALUES ('billing', '0123456789ab', true);", NEW),

@@ -5,11 +5,7 @@
 //! with debts is *behind*, and *catches up* from the done messages. A new consumer and a restored one
 //! catch up in the same way.
 //!
-//! A trigger on the route leases keeps the record, so it also follows dispatchers of older versions.
-//! It refuses a lease that conflicts with an earlier one, so a dispatcher that loses changes nothing.
-//!
-//! That trigger, `outbox_record_routes`, refuses an older dispatcher whose route has an inbox that is
-//! behind, and `outbox_fall_behind` refuses while such a dispatcher runs. So it cannot overtake a debt.
+//! A trigger on the route leases keeps the record. It refuses a lease that conflicts with an earlier one, so a dispatcher that loses changes nothing.
 //!
 //! An inbox that leaves its route stays in the record, and is owed what it misses, since a rollback looks
 //! just like a removal. Only an operator removes it.

@@ -43,7 +43,7 @@ use self::tasks::route_lease::RouteKeeper;
 use self::tasks::{Loops, bounds};
 use self::wakeup::Wakeup;
 use crate::link::Linker;
-use crate::model::config::{ConfigError, DispatcherConfig, DispatcherSettings, MIN_CONNECTIONS};
+use crate::model::config::{ConfigError, DispatcherConfig, MIN_CONNECTIONS};
 use crate::publisher::{Destination, Publisher};
 use crate::registry::identity::aws_address;
 use crate::schema::pause::Sender;
@@ -77,7 +77,7 @@ pub(crate) use tasks::purge::purge;
 pub struct Dispatcher<P> {
     store: Store,
     publisher: P,
-    settings: DispatcherSettings,
+    config: DispatcherConfig,
     health: Health,
     sender: Sender,
     source_queues: Vec<Destination>,
@@ -170,12 +170,6 @@ impl<P: Publisher> Dispatcher<P> {
     /// A setting is invalid (see [`DispatcherConfig::validate`]), or the store's pool allows fewer
     /// than 3 connections.
     pub fn new(store: Store, publisher: P, config: DispatcherConfig) -> Result<Self, ConfigError> {
-        Self::with_settings(store, publisher, config.into())
-    }
-
-    /// Like [`new`](Self::new), with the settings that `DispatcherConfig` lacks.
-    pub(crate) fn with_settings(store: Store, publisher: P, settings: DispatcherSettings) -> Result<Self, ConfigError> {
-        let config = &settings.config;
         let destinations = publisher.destinations();
         if !destinations.is_empty() && !destinations.iter().any(|to| publisher.has_deduplication_window(to)) {
             config.validate_without_window()?;
@@ -194,7 +188,7 @@ impl<P: Publisher> Dispatcher<P> {
             name: Scope::active().map_or_else(|| MetricsName::Derived(Label::of(&store)), MetricsName::Given),
             store: store.with_query_timeout(),
             publisher,
-            settings,
+            config,
             health: Health::default(),
             source_queues: Vec::new(),
             application: Arc::default(),
@@ -223,15 +217,6 @@ impl<P: Publisher> Dispatcher<P> {
     /// aggregate types alone, and any for which only another running dispatcher has a route.
     pub(crate) fn sharing_outbox(self, left_types: Option<Vec<String>>) -> Self {
         Self { left_types, ..self }
-    }
-
-    /// States how many requests each handler can always take from this dispatcher. The adaptive limit
-    /// stays between this and [`DispatcherConfig::concurrency`], and is fixed at that maximum if this
-    /// is as high. A handler that throttles, as with a 429, still gets fewer. The default is 1.
-    #[must_use]
-    pub const fn min_concurrency(mut self, requests: u32) -> Self {
-        self.settings.min_concurrency = requests;
-        self
     }
 
     /// Names the queue from which a receiver in this process fills the inbox. Dispatchers warn if
@@ -306,7 +291,7 @@ impl<P: Publisher> Dispatcher<P> {
 
     /// Creates the state that the stages and the background tasks share. It starts nothing.
     fn prepare(&self, mode: RunMode) -> (SharedState, Background) {
-        let config = &self.settings.config;
+        let config = &self.config;
         metrics::start(config.patience.max_attempts, config.sample_interval);
 
         let survey = match mode {
@@ -327,7 +312,6 @@ impl<P: Publisher> Dispatcher<P> {
         let routes = RouteKeeper::new(store.clone(), config, routes, source, &self.source_queues, Arc::clone(&wakeup))
             .sending_as(self.sender.clone())
             .of_application(&self.application)
-            .knowing_debts(self.inboxes.is_some())
             .leaving(self.left_types.clone());
 
         let lag = Lag::default();
@@ -340,7 +324,7 @@ impl<P: Publisher> Dispatcher<P> {
             config: config.clone(),
             health: self.health.clone(),
             application: Arc::clone(&self.application),
-            destinations: Arc::new(Destinations::new(&self.settings, &self.publisher)),
+            destinations: Arc::new(Destinations::new(&self.config, &self.publisher)),
             queues,
             linker,
             routes: Arc::new(routes),
@@ -355,7 +339,7 @@ impl<P: Publisher> Dispatcher<P> {
         };
 
         let source = source.map(str::to_owned);
-        (shared, Background { survey, inversion_check, record_reader, source, heal_limit: self.settings.heal_limit })
+        (shared, Background { survey, inversion_check, record_reader, source, heal_limit: self.config.heal_limit })
     }
 }
 

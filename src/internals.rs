@@ -31,14 +31,16 @@ use crate::message::{Message, MessageId, Status};
 pub use crate::model::check::Repairs;
 pub use crate::model::fingerprint::Fingerprint;
 pub use crate::model::outcome::Verdict;
+pub use crate::model::publish_error::Origin;
 use crate::model::target::Death;
 pub use crate::operator::recover::{Recovered, Untried};
+use crate::operator::replacement::{NewFields, Replacement, replace_head};
 use crate::operator::resolution::{self, Answer, AnswerError};
 pub use crate::registry::InTrouble;
 pub use crate::registry::agreement::check_route_conflicts;
 pub use crate::registry::lease::RouteConflict;
 pub use crate::schema::source::{NewSource, SourceError};
-use crate::store::{Session, Store, StoreError};
+use crate::store::{Session, Store, StoreError, failed};
 pub use crate::telemetry::metrics;
 
 mod methods;
@@ -156,7 +158,7 @@ pub async fn release_lost(store: &Store, owners: &[String], lease: Duration) -> 
     recovery::release_lost(store, owners, lease).await
 }
 
-/// The one statement behind a retry, replacement or skip of gates. Returns those that it has changed.
+/// The statements behind a retry, replacement or skip. Returns the messages that they have changed.
 pub async fn resolve(
     store: &Store,
     deaths: &[Death],
@@ -164,12 +166,39 @@ pub async fn resolve(
     by: &str,
     reason: Option<&str>,
 ) -> Result<Vec<MessageId>, StoreError> {
-    resolution::resolve(store, deaths, Status::Dead, answer, by, reason).await
+    resolve_with_status(store, deaths, Status::Dead, answer, by, reason).await
 }
 
-/// Resolves one message by that statement, without the checks and waits of an `Action`.
+/// Resolves one message by those statements, without the checks and waits of an `Action`.
 pub async fn resolve_one(store: &Store, id: MessageId, answer: Answer<'_>) -> Result<(), AnswerError> {
-    resolution::resolve_one(store, id, answer, "ann", Some("test")).await
+    let (death, status) = resolution::resolvable(store, id, answer).await?;
+    let resolved = resolve_with_status(store, &[death], status, answer, "ann", Some("test")).await?;
+    if resolved.is_empty() { Err(AnswerError::Changed(id)) } else { Ok(()) }
+}
+
+async fn resolve_with_status(
+    store: &Store,
+    deaths: &[Death],
+    status: Status,
+    answer: Answer<'_>,
+    by: &str,
+    reason: Option<&str>,
+) -> Result<Vec<MessageId>, StoreError> {
+    let mut tx = store.begin().await.map_err(failed("resolve"))?;
+    let mut resolved = Vec::new();
+
+    if let Answer::Replace(contents) = answer {
+        let audit = Some((by, reason.unwrap_or_default()));
+        for death in deaths {
+            let replaced = replace_head(store, &mut tx, (death, status), contents, NewFields::default(), audit).await?;
+            resolved.extend(matches!(replaced, Replacement::Done { .. }).then_some(death.id));
+        }
+    } else {
+        resolved = resolution::write(store, &mut tx, deaths, status, answer, by, reason).await?;
+    }
+
+    resolution::commit(store, tx).await.map_err(failed("resolve"))?;
+    Ok(resolved)
 }
 
 /// Claims as for a handler that is failing: expired leases are released, and untried messages go first.

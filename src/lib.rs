@@ -273,6 +273,7 @@ pub use {
     model::check::{Check, State},
     model::config::{self, ConfigError, DispatcherConfig},
     model::outcome::{Outcome, Trouble},
+    model::publish_error::PublishError,
     publisher::Publisher,
     store::{Store, StoreError},
     telemetry::health::Health,

@@ -19,16 +19,6 @@ pub type MessageId = i64;
 pub(crate) const BODY_HEADER: &str = "outbox:body";
 /// The value of [`BODY_HEADER`] if the body is the content of the JSON string in `payload`.
 pub(crate) const TEXT_BODY: &str = "text";
-/// The reserved header that tells a handler's publisher how often an operator has retried or
-/// replaced the message. It is never stored.
-pub(crate) const REVISION_HEADER: &str = "outbox:revision";
-/// The reserved header with the id in a message's idempotency key, if a late message has given the
-/// message another one since. It is never stored.
-const FORMER_ID_HEADER: &str = "outbox:former-id";
-/// The reserved header that tells a Rust function how many tries of its message have failed. It is there whenever
-/// the message may have been tried, and is never stored.
-#[cfg(feature = "dispatcher")]
-pub(crate) const FAILED_TRIES_HEADER: &str = "outbox:failed-tries";
 /// The reserved header in which a publisher gets a message's link to its predecessor. It is never stored.
 #[cfg(feature = "dispatcher")]
 pub(crate) const LINK_HEADER: &str = "outbox:link";
@@ -144,7 +134,7 @@ impl NewMessage {
 }
 
 /// A claimed message and its lease, as passed to a [`Publisher`](crate::Publisher).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
     /// The row id, which defines the order within the aggregate.
     pub id: MessageId,
@@ -171,6 +161,14 @@ pub struct Message {
     /// The message's age when it was claimed, by the database clock. That of a scheduled message
     /// counts from when it first became due.
     pub age: Duration,
+    /// The id in its [idempotency key](Self::idempotency_key), if a late message has given it another one since.
+    pub key_id: Option<MessageId>,
+    /// How often an operator has retried or replaced it. It is 0 unless its destination is a
+    /// [handler](crate::Publisher::is_handler), since a broker's deduplication id never changes (P9).
+    pub revision: i32,
+    /// For a Rust function: how many of its tries have failed. `Some` whenever it may have been tried, also under
+    /// another id or in commits that are lost.
+    pub failed_tries: Option<u32>,
 }
 
 impl Message {
@@ -189,17 +187,10 @@ impl Message {
         self
     }
 
-    /// Sets or removes the headers of the idempotency key. Stored ones are the producer's, and are not trusted.
+    /// For a Rust function: whether it was tried before.
     #[cfg(feature = "dispatcher")]
-    pub(crate) fn set_key(&mut self, former_id: Option<MessageId>, revision: Option<i64>) {
-        self.set_header(FORMER_ID_HEADER, former_id.map(|id| id.to_string()).as_deref());
-        self.set_header(REVISION_HEADER, revision.map(|revision| revision.to_string()).as_deref());
-    }
-
-    /// For a Rust function: whether it was tried before, perhaps under another id or in commits that are lost.
-    #[cfg(feature = "dispatcher")]
-    pub(crate) fn may_have_been_tried(&self) -> bool {
-        self.first_tried.is_some() || self.headers_json.contains(FAILED_TRIES_HEADER)
+    pub(crate) const fn may_have_been_tried(&self) -> bool {
+        self.first_tried.is_some() || self.failed_tries.is_some()
     }
 
     /// Sets or removes a header, and keeps the text of the other values.
@@ -222,13 +213,10 @@ impl Message {
     /// keeps the key that it had, until its next retry or replacement.
     #[must_use]
     pub fn idempotency_key(&self, source: &str) -> String {
-        let headers = self.headers().unwrap_or_default();
-        let header = |wanted: &str| headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value);
-
-        let id = header(FORMER_ID_HEADER).and_then(|id| id.parse().ok()).unwrap_or(self.id);
-        match header(REVISION_HEADER) {
-            Some(revision) => format!("{source}-{id}-r{revision}"),
-            None => format!("{source}-{id}"),
+        let id = self.key_id.unwrap_or(self.id);
+        match self.revision {
+            0 => format!("{source}-{id}"),
+            revision => format!("{source}-{id}-r{revision}"),
         }
     }
 
@@ -321,6 +309,7 @@ mod tests {
             first_tried: None,
             created_at: DateTime::UNIX_EPOCH,
             age: Duration::ZERO,
+            ..Message::default()
         }
     }
 

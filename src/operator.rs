@@ -26,7 +26,7 @@ mod obstacle;
 pub(crate) mod overrides;
 pub(crate) mod recover;
 mod reorder;
-pub(crate) mod repair;
+pub(crate) mod replacement;
 pub(crate) mod resolution;
 mod single;
 #[cfg(feature = "cli")]

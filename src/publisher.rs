@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use crate::message::Message;
 use crate::model::outcome::Outcome;
-use crate::model::reply::{Reply, with_parsed_reply};
 
 pub(crate) mod entry;
 mod limits;
@@ -237,14 +236,4 @@ pub trait Publisher: Send + Sync + 'static {
     /// [`Unclassified`](Outcome::Unclassified) for the whole request. The future is dropped when the
     /// publish timeout expires.
     fn publish(&self, destination: &Destination, messages: &[Message]) -> impl Future<Output = Vec<Outcome>> + Send;
-
-    /// What the dispatcher calls. This crate's handlers override it, to report their replies as data.
-    #[doc(hidden)]
-    fn publish_with_replies(
-        &self,
-        destination: &Destination,
-        messages: &[Message],
-    ) -> impl Future<Output = Vec<(Outcome, Reply)>> + Send {
-        async { self.publish(destination, messages).await.into_iter().map(with_parsed_reply).collect() }
-    }
 }

@@ -53,7 +53,8 @@ pub(crate) use drift::repair::repair;
 #[cfg(feature = "console")]
 pub(crate) use install::installation;
 pub(crate) use install::{
-    check_schema, install_roles, migrate, migrate_consumer, migrate_inbox, require_apply, require_apply_for,
+    check_schema, has_legacy_form, install_roles, migrate, migrate_consumer, migrate_inbox, require_apply,
+    require_apply_for,
 };
 #[cfg(feature = "config-file")]
 pub(crate) use install::{wait_for_predecessors, waits_for_predecessors};

@@ -24,6 +24,8 @@
 
 #[cfg(feature = "dispatcher")]
 mod builder;
+#[cfg(feature = "dispatcher")]
+mod config_changes;
 mod error;
 #[cfg(feature = "dispatcher")]
 mod event;
@@ -55,8 +57,6 @@ mod section;
 #[cfg(feature = "dispatcher")]
 mod testing;
 mod trace;
-#[cfg(feature = "dispatcher")]
-mod tx;
 
 #[doc(no_inline)]
 pub use crate::message::NewMessage;
@@ -76,5 +76,4 @@ pub use {
     functions::{Functions, RecordFn, RemoteFn, StateFn},
     schedule::ReconcileSchedule,
     testing::Test,
-    tx::{EventFn, Tx},
 };

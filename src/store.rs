@@ -47,7 +47,7 @@ pub use {
     crate::inspect::show::{Head, HeldBy},
     crate::model::target::{Death, HoldKind},
     crate::operator::hold::{Hold, HoldError},
-    crate::operator::repair::Repair,
+    crate::operator::replacement::NewFields,
     crate::operator::resolution::{Answer, AnswerError, NewContents, Overtaken, Replaced},
     crate::resend::records::Resend,
 };

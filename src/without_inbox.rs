@@ -4,10 +4,6 @@
 //! message id is recorded in the same transaction as the consumer's own change. A message that
 //! arrives after a later one is stored for an operator. See `docs/guides/without-an-inbox.md`.
 
-use sqlx::{Postgres, Transaction};
-
-use crate::message::MessageId;
-
 mod deduplicate;
 mod delivery;
 mod envelope;
@@ -27,30 +23,9 @@ pub use envelope::Envelope;
 #[doc(hidden)]
 pub use marks::{Assignment, AuditRecord, LateMessage, Refusal, Resolution};
 
-/// SQL that creates only the legacy table of high-water marks, which is enough for [`is_new`].
-pub const TABLE: &str = include_str!("without_inbox/table.sql");
-
 /// SQL that creates a consumer's tables and functions, as `outbox migrate --consumer` does. It is
-/// idempotent and preserves what [`TABLE`] or an earlier version created.
+/// idempotent and preserves what an earlier version created.
 pub const SCHEMA: &str = include_str!("without_inbox/schema.sql");
-
-/// The legacy form of [`deduplicate()`]: `true` if the id is the highest of its aggregate so far.
-///
-/// It supports one consumer of one outbox, and silently treats a late message as a duplicate.
-///
-/// After this call, apply the message in the same transaction, commit, and then delete it from the
-/// queue. `aggregate_id` is the message group id, and `id` is the `outbox-id` attribute.
-///
-/// # Errors
-/// The statement failed; the transaction is aborted.
-pub async fn is_new(
-    tx: &mut Transaction<'_, Postgres>,
-    aggregate_id: &str,
-    id: MessageId,
-) -> Result<bool, sqlx::Error> {
-    let raised = sqlx::query_file!("src/without_inbox/consume.sql", aggregate_id, id).fetch_optional(&mut **tx).await?;
-    Ok(raised.is_some())
-}
 
 /// The result of handling one batch of received messages.
 #[derive(Debug)]
@@ -90,11 +65,6 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-
-    #[test]
-    fn both_ways_make_the_same_table() {
-        assert!(SCHEMA.contains(TABLE));
-    }
 
     #[test]
     fn an_envelope_holds_payload_and_attributes_and_anything_else_is_none() {

@@ -18,10 +18,11 @@ pub(crate) async fn run(name: &str) -> Result<()> {
         functions = functions.on(event_type, book);
     }
 
+    let owner = name.to_owned();
     let service = Service::new("billing", pool)
         .functions(functions)
         .config_text(include_str!("outbox.toml"))?
-        .configure(|config| name.clone_into(&mut config.owner));
+        .configure(move |config| config.owner.clone_from(&owner));
     Ok(service.run(terminate.recv()).await?)
 }
 

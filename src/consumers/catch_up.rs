@@ -128,7 +128,7 @@ impl Payer {
             // Only a message that went to a destination with other limits. Nothing can change a done one.
             if let Some(Outcome::Permanent { error }) = outcomes.first() {
                 let id = message[0].id;
-                tracing::error!(queue = %self.inbox, message.id = id, error, "an inbox cannot take an owed message");
+                tracing::error!(queue = %self.inbox, message.id = id, %error, "an inbox cannot take an owed message");
             }
         }
         let started = Instant::now();

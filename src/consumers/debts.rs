@@ -163,6 +163,7 @@ pub(super) async fn messages(store: &Store, debts: &[Debt]) -> Result<Vec<Messag
             first_tried: None,
             created_at: row.created_at,
             age: Duration::ZERO,
+            ..Message::default()
         };
         Some(with_move(message.decoded(), debt.moved_to.as_deref()))
     });

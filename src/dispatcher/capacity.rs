@@ -267,6 +267,7 @@ pub(super) mod tests {
                 first_tried: None,
                 created_at: chrono::DateTime::UNIX_EPOCH,
                 age: Duration::ZERO,
+                ..Message::default()
             },
             permit: CapacityPermit::none(),
         }

@@ -18,9 +18,9 @@ use self::retries::{Finished, Retries, RetryBudget, RetryStart};
 use crate::message::Message;
 use crate::model::backoff::Backoff;
 use crate::model::bottleneck::{Bottleneck, Decrease, DecreaseCause, HandlerLoad};
-use crate::model::config::DispatcherSettings;
+use crate::model::config::DispatcherConfig;
 use crate::model::outcome::{Outcome, Trouble, without_response};
-use crate::model::reply::Reply;
+use crate::model::publish_error::Origin;
 use crate::model::target::HoldKind;
 use crate::publisher::{Destination, Publisher};
 use crate::telemetry::metrics;
@@ -148,11 +148,10 @@ fn since_epoch() -> Duration {
 
 impl Destinations {
     /// Registers those that the publisher knows in advance, so that their metrics exist.
-    pub(super) fn new(settings: &DispatcherSettings, publisher: &impl Publisher) -> Self {
-        let config = &settings.config;
+    pub(super) fn new(config: &DispatcherConfig, publisher: &impl Publisher) -> Self {
         let destinations = Self {
             pause: config.breaker,
-            min_concurrency: settings.min_concurrency,
+            min_concurrency: config.min_concurrency,
             max_concurrency: config.concurrency,
             publish_timeout: config.publish_timeout,
             max_defer_age: config.patience.max_defer_age,
@@ -367,7 +366,7 @@ impl PublishTargetState {
         match (outcome, &mut self.call_rate) {
             (Outcome::Unavailable { trouble: Trouble::Throttled, .. }, Some(rate)) => rate.throttled(started, now),
             (Outcome::Unavailable { trouble: Trouble::Throttled, .. }, rate) => *rate = Some(CallRate::new(now)),
-            (Outcome::Published { .. }, Some(rate)) => rate.succeeded(started),
+            (_, Some(rate)) if outcome.is_published() => rate.succeeded(started),
             _ => {}
         }
     }
@@ -525,7 +524,7 @@ impl PublishTarget {
 
     /// Frees the request's slot, and lets the limit learn from it. That does not wait for its records,
     /// since a slow database is no reason to send less.
-    pub(super) fn responded(&self, start: &mut RequestStart, outcomes: &[Outcome], replies: &[Reply]) {
+    pub(super) fn responded(&self, start: &mut RequestStart, outcomes: &[Outcome]) {
         let mut state = lock(&self.state);
         let now = Instant::now();
         state.in_flight -= 1;
@@ -538,7 +537,7 @@ impl PublishTarget {
         }
 
         if let Some(limit) = &mut state.limit {
-            let ending = RequestEnding::of(outcomes, replies, self.policy.is_in_process());
+            let ending = RequestEnding::of(outcomes, self.policy.is_in_process());
             start.met_overload = limit.request_ends(start.started, ending, now);
             if let Some(cause) = limit.take_decrease() {
                 self.record_decrease(&mut state, cause, now);
@@ -571,13 +570,14 @@ impl PublishTarget {
         start: RequestStart,
         sent: &[Message],
         outcomes: Vec<Outcome>,
-        replies: &[Reply],
     ) -> (Vec<Outcome>, Option<BreakerTransition>) {
         let RequestStart { started, is_probe, retry, mut before, last_function_success, met_overload } = start;
         let mut state = lock(&self.state);
         let now = Instant::now();
 
-        if replies.contains(&Reply::FromSecondStep) {
+        let has_origin = |origin| outcomes.iter().any(|outcome| outcome.origin() == origin);
+        let has_full_pool = has_origin(Origin::NoConnection);
+        if has_origin(Origin::SecondStep) {
             before = state.attribution.with_success_elsewhere(before, last_function_success);
         }
         if self.policy.is_in_process() && outcomes.iter().any(Outcome::is_published) {
@@ -597,7 +597,7 @@ impl PublishTarget {
             success_counts: state.retries.success_counts(published.map(|(message, _)| message), now),
         };
         let Judgement { outcomes, results, destination: signal, retries: retry_signal } =
-            state.attribution.judge(sent, outcomes, replies, call);
+            state.attribution.judge(sent, outcomes, call);
 
         let FinishedRequest { is_slowed_retry, success_counts, .. } = call;
         let slots = state.regular_slots();
@@ -623,7 +623,6 @@ impl PublishTarget {
         }
 
         if is_throttled_handler {
-            let has_full_pool = replies.contains(&Reply::NoConnection);
             let cause = if has_full_pool { DecreaseCause::NoConnection } else { DecreaseCause::Throttled };
             self.record_decrease(&mut state, cause, now);
         }
@@ -742,13 +741,13 @@ pub(super) mod tests {
     }
 
     pub(in crate::dispatcher) fn destinations(publisher: &impl Publisher) -> Destinations {
-        Destinations::new(&DispatcherConfig { breaker: PAUSE, ..DispatcherConfig::default() }.into(), publisher)
+        Destinations::new(&DispatcherConfig { breaker: PAUSE, ..DispatcherConfig::default() }, publisher)
     }
 
     /// Ends a request that had only this message.
     pub(in crate::dispatcher) fn respond(target: &PublishTarget, id: MessageId, outcome: Outcome) {
         let sent = [claimed_message("a", id).message];
-        target.request_ends(target.request_starts(&sent, Instant::now()), &sent, vec![outcome], &[Reply::None]);
+        target.request_ends(target.request_starts(&sent, Instant::now()), &sent, vec![outcome]);
     }
 
     pub(in crate::dispatcher) fn open(target: &PublishTarget) {

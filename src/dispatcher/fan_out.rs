@@ -29,7 +29,6 @@ use crate::consumers::debts::{self, ConsumerId, Missed};
 use crate::consumers::standing::{self, Standing};
 use crate::message::{Message, MessageId};
 use crate::model::outcome::{Outcome, Trouble};
-use crate::model::reply::Reply;
 use crate::model::server::{ServerFence, ServerStart};
 use crate::publisher::entry::Entry;
 use crate::publisher::{Destination, Publisher as _};
@@ -183,7 +182,7 @@ impl FanOut {
         route: &Destination,
         messages: &[Message],
         server: Option<ServerStart>,
-    ) -> Vec<(Outcome, Reply)> {
+    ) -> Vec<Outcome> {
         let (messages, mut outcomes) = entries(self.inboxes.source(), messages);
         let delivered = match server {
             _ if messages.is_empty() => Ok(()),
@@ -193,7 +192,7 @@ impl FanOut {
         if let Err(failure) = delivered {
             outcomes = failure.applied_to(outcomes);
         }
-        outcomes.into_iter().map(|outcome| (outcome, Reply::None)).collect()
+        outcomes
     }
 
     /// Stores the messages in the route's inboxes. Succeeds once each inbox has them, or is owed them.

@@ -36,7 +36,6 @@ use crate::inbox::handler::calls::WRITE_TIMEOUT;
 use crate::message::Message;
 use crate::model::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
 use crate::model::outcome::{Outcome, Trouble};
-use crate::model::reply::Reply;
 use crate::model::target::HoldKind;
 use crate::publisher::Publisher;
 use crate::store::Store;
@@ -207,8 +206,8 @@ impl<P: Publisher> PublishStage<P> {
         }
         // Older messages are retried less often, since only an operator can help them.
         let wait = message.age.max(self.config.patience.backoff.base);
-        let outcome = Outcome::Unavailable { trouble: Trouble::Route, error };
-        let tried = vec![TriedMessage { message, permit, outcome, reply: Reply::None }];
+        let outcome = Outcome::Unavailable { trouble: Trouble::Route, error: error.into() };
+        let tried = vec![TriedMessage { message, permit, outcome }];
         let terms = SettlementTerms { queue: None, retry: Policy::BROKER.retry, wait, has_runs: false };
         let _ended = self.verdicts.conclude(tried, lane, &terms).await;
     }
@@ -277,7 +276,7 @@ impl<P: Publisher> PublishStage<P> {
             let publishing = async {
                 match fan_out {
                     Some(fan_out) => fan_out.publish(&target.destination, &sent, server).await,
-                    None => publisher.publish_with_replies(&target.destination, &sent).await,
+                    None => publisher.publish(&target.destination, &sent).await,
                 }
             };
             let sending = async {
@@ -285,25 +284,14 @@ impl<P: Publisher> PublishStage<P> {
                     return request::send(publishing, &sent, timeout + overtime).await;
                 };
                 if !Box::pin(prolong::lease_lasts(store, message, *duration, start_by, timeout)).await {
-                    return vec![(Outcome::Untried, Reply::Withheld)];
+                    return vec![Outcome::Withheld];
                 }
                 // The steps end by their own timeouts. Only the fenced write of their result may follow.
                 request::send(publishing, &sent, *duration + WRITE_TIMEOUT + timeout).await
             };
-            let results = isolation.run(&target, &sent, start_by, sending).await;
-            let (outcomes, replies) = results.into_iter().unzip();
+            let outcomes = isolation.run(&target, &sent, start_by, sending).await;
 
-            EndedRequest {
-                target,
-                start,
-                taken_at,
-                took: start.started.elapsed(),
-                sent,
-                shares,
-                spans,
-                outcomes,
-                replies,
-            }
+            EndedRequest { target, start, taken_at, took: start.started.elapsed(), sent, shares, spans, outcomes }
         }));
     }
 
@@ -325,17 +313,17 @@ impl<P: Publisher> PublishStage<P> {
     /// Frees the request's slot. In an inbox, a response counts only together with its record.
     async fn take_response(&mut self, mut ended: EndedRequest) {
         self.ready.ended_request(&ended.target, ended.taken_at);
-        ended.target.responded(&mut ended.start, &ended.outcomes, &ended.replies);
+        ended.target.responded(&mut ended.start, &ended.outcomes);
         let is_recorded = ended.target.policy.identity == Identity::Recorded;
         let is_retry = ended.sent.iter().any(|message| message.first_tried.is_some());
-        let can_change = |(outcome, reply): (&Outcome, &Reply)| self.records.can_change(outcome, *reply, is_retry);
-        if !(is_recorded && ended.outcomes.iter().zip(&ended.replies).any(can_change)) {
+        let can_change = |outcome| self.records.can_change(outcome, is_retry);
+        if !(is_recorded && ended.outcomes.iter().any(can_change)) {
             return self.conclude(ended).await;
         }
         let records = self.records.clone();
         self.comparisons.spawn(scope::inherited(async move {
-            let responses = ended.sent.iter().zip(std::mem::take(&mut ended.outcomes)).zip(&ended.replies);
-            let settled = responses.map(|((message, outcome), reply)| records.settle(message, outcome, *reply));
+            let responses = ended.sent.iter().zip(std::mem::take(&mut ended.outcomes));
+            let settled = responses.map(|(message, outcome)| records.settle(message, outcome));
             ended.outcomes = join_all(settled).await;
             ended
         }));
@@ -343,7 +331,7 @@ impl<P: Publisher> PublishStage<P> {
 
     /// Judges a request's outcomes, settles its messages, and continues or ends their lanes.
     async fn conclude(&mut self, ended: EndedRequest) {
-        let EndedRequest { target, start, took, mut sent, shares, spans, mut outcomes, replies, .. } = ended;
+        let EndedRequest { target, start, took, mut sent, shares, spans, mut outcomes, .. } = ended;
         let label = target.destination.label();
         metrics::request_ends(label, request::result(&outcomes), took);
 
@@ -358,7 +346,7 @@ impl<P: Publisher> PublishStage<P> {
 
         // Each failure is attributed to its message or to the destination, whose failures spend no attempt (P7).
         let timed_out = outcomes.iter().position(|outcome| matches!(outcome, Outcome::TimedOut { .. }));
-        let (outcomes, transition) = target.request_ends(start, &sent, outcomes, &replies);
+        let (outcomes, transition) = target.request_ends(start, &sent, outcomes);
         if let Some(hanging) = timed_out.and_then(|at| sent.get(at)) {
             self.release_if_crowded(&target, hanging).await;
         }
@@ -382,7 +370,7 @@ impl<P: Publisher> PublishStage<P> {
         // A broker's responses are large enough without gathering, and its claims wait for their capacity.
         let may_gather = target.policy.prefetch == Prefetch::Slots && self.ready.has_backlog(&target);
 
-        let mut responses = sent.into_iter().zip(outcomes.into_iter().zip(replies));
+        let mut responses = sent.into_iter().zip(outcomes);
         for share in shares {
             let (mut tried, lane) = share.with_outcomes(&mut responses);
             if may_gather {

@@ -30,7 +30,7 @@ use crate::inbox;
 use crate::inbox::effects::{COMMIT_GRACE, Effect, Response};
 use crate::message::{Message, MessageId};
 use crate::model::outcome::{Outcome, Trouble};
-use crate::model::reply::Reply;
+use crate::model::publish_error::Origin;
 use crate::store::{Session, Store, StoreError};
 use crate::telemetry::health::{Obstacle, Pulse};
 use crate::telemetry::metrics;
@@ -93,8 +93,8 @@ pub(super) fn open() -> (Records, RecordReader) {
 
 impl Records {
     /// Whether this outcome has to go through [`settle`](Self::settle).
-    pub(super) fn can_change(&self, outcome: &Outcome, reply: Reply, is_retry: bool) -> bool {
-        classify(outcome, reply).is_some_and(|response| match *self.mode.borrow() {
+    pub(super) fn can_change(&self, outcome: &Outcome, is_retry: bool) -> bool {
+        classify(outcome).is_some_and(|response| match *self.mode.borrow() {
             // If a type has become required since, the database turns a success without a record into a retry.
             RecordMode::Outbox { read_at } => {
                 (is_retry || response != Response::Success) && read_at.elapsed() >= MODE_MAX_AGE
@@ -105,8 +105,8 @@ impl Records {
     }
 
     /// The outcome that response and record give together. Waits while the database is down.
-    pub(super) async fn settle(&self, message: &Message, outcome: Outcome, reply: Reply) -> Outcome {
-        let Some(response) = classify(&outcome, reply) else { return outcome };
+    pub(super) async fn settle(&self, message: &Message, outcome: Outcome) -> Outcome {
+        let Some(response) = classify(&outcome) else { return outcome };
         let ask = |response| self.ask((message.id, message.lease_version, response));
 
         let deadline = Instant::now() + COMMIT_GRACE;
@@ -125,7 +125,7 @@ impl Records {
 
         if lacks_record(effect) && lacks_record(ask(Response::Unrecorded).await) {
             metrics::contradiction("unapplied");
-            return Outcome::Backoff { error: NOT_APPLIED.to_owned() };
+            return Outcome::Backoff { error: NOT_APPLIED.into() };
         }
 
         if effect == Some(Effect::Refused) && (self.is_required() || !outcome.is_published()) {
@@ -229,34 +229,30 @@ impl RecordReader {
 
 /// `None` if the record is known, or if the response may have been lost, so that a record would
 /// contradict nothing.
-const fn classify(outcome: &Outcome, reply: Reply) -> Option<Response> {
-    match (outcome, reply) {
-        (Outcome::Unclassified { .. } | Outcome::Untried, _) | (_, Reply::Recorded | Reply::Withheld) => None,
+fn classify(outcome: &Outcome) -> Option<Response> {
+    match (outcome, outcome.origin()) {
+        (Outcome::Applied | Outcome::Unclassified { .. } | Outcome::Untried | Outcome::Withheld, _) => None,
         (Outcome::Published { .. }, _) => Some(Response::Success),
-        (Outcome::TimedOut { .. }, _) | (_, Reply::GatewayTimeout) => Some(Response::Timeout),
-        (_, Reply::Deferral | Reply::InvalidPayload) => Some(Response::Refusal),
+        (Outcome::TimedOut { .. }, _) | (_, Origin::GatewayTimeout) => Some(Response::Timeout),
+        (_, Origin::Deferral | Origin::InvalidPayload) => Some(Response::Refusal),
         (Outcome::Defer { .. } | Outcome::Unavailable { trouble: Trouble::Throttled, .. }, _) => {
             Some(Response::Conflict)
         }
-        (Outcome::Permanent { .. }, _) | (_, Reply::FromHandler | Reply::FromSecondStep | Reply::Pause) => {
+        (Outcome::Permanent { .. }, _) | (_, Origin::Handler | Origin::SecondStep | Origin::Pause) => {
             Some(Response::Refusal)
         }
-        (_, Reply::None | Reply::FromGateway | Reply::ServiceUnavailable | Reply::NoConnection) => None,
+        _ => None,
     }
 }
 
 /// Names the mistake. A retry would get false from `outbox_apply`, so only an operator can decide.
 fn refused(mut outcome: Outcome, cause: &str, is_gate: bool) -> Outcome {
-    let error = match &mut outcome {
-        Outcome::Permanent { error }
-        | Outcome::Backoff { error }
-        | Outcome::Defer { reason: error, .. }
-        | Outcome::Unavailable { error, .. }
-        | Outcome::TimedOut { error } => {
-            *error = format!("{cause}; {error}");
+    let error = match outcome.error_mut() {
+        Some(error) => {
+            *error = error.with_text(format!("{cause}; {error}"));
             error.clone()
         }
-        _ => cause.to_owned(),
+        None => cause.into(),
     };
     if is_gate { Outcome::Permanent { error } } else { outcome }
 }

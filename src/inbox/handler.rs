@@ -44,9 +44,9 @@ use self::report::ErrorHook;
 use self::transaction::{APPLY_FAILED, Applier, Deadline, OVERTIME, ensure_ended};
 use crate::binary::{self, BINARY_HEADER};
 use crate::database_error::describe;
-use crate::message::{FAILED_TRIES_HEADER, Message};
+use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
-use crate::model::reply::Reply;
+use crate::model::publish_error::Origin;
 use crate::model::unordered;
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::schema;
@@ -86,7 +86,7 @@ struct TimeLimits {
 }
 
 /// The result of a message that was not applied.
-type Failure = (Outcome, Reply);
+type Failure = Outcome;
 
 /// An `async fn(Event, &mut PgConnection) -> Result<(), HandlerError>`, or such an async closure.
 /// A closure is cloned for each message.
@@ -262,12 +262,12 @@ impl<F> Handler<F> {
 
     /// Returns a result for each message that it has started, and so at least one. Only the last can be
     /// a failure: if a later call hung, the dispatcher would never learn of it.
-    async fn handle(&self, messages: &[Message]) -> Vec<(Outcome, Reply)> {
+    async fn handle(&self, messages: &[Message]) -> Vec<Outcome> {
         if let [message] = messages
             && let Some(remote) = self.remote_type(message)
         {
             let recorded = Box::pin(self.call_and_record(remote, message)).await;
-            return vec![recorded.map_or_else(|failure| failure, |reply| (Outcome::published(), reply))];
+            return vec![recorded.unwrap_or_else(|failure| failure)];
         }
 
         let start_by = Instant::now() + MAX_BATCH_TIME.min(self.publish_timeout / 2);
@@ -295,7 +295,7 @@ impl<F> Handler<F> {
 
     fn timed_out(&self) -> Failure {
         let error = format!("no response within the publish timeout of {}", format_duration(self.publish_timeout));
-        (Outcome::TimedOut { error }, Reply::None)
+        Outcome::TimedOut { error: error.into() }
     }
 
     /// Adds a result for each message that it applies, and returns the first failure.
@@ -309,7 +309,7 @@ impl<F> Handler<F> {
         function: &TransactionFn,
         limits: TimeLimits,
         mut connect: impl FnMut() -> C,
-        applied: &mut Vec<(Outcome, Reply)>,
+        applied: &mut Vec<Outcome>,
     ) -> Result<(), Failure> {
         let applied_before = applied.len();
         let mut untested_connections = self.pool.size();
@@ -346,7 +346,7 @@ impl<F> Handler<F> {
             let is_busy = matches!(error, sqlx::Error::PoolTimedOut) && Arc::strong_count(&self.calls) > 1;
             let trouble = if is_busy { Trouble::Throttled } else { Trouble::Network };
             let error = format!("no connection: {}; check the database and the pool size", describe(&error));
-            (Outcome::Unavailable { trouble, error }, Reply::NoConnection)
+            Outcome::Unavailable { trouble, error: Origin::NoConnection.error(error) }
         })?;
         Ok(CallConnection::new(connection, &self.calls, None))
     }
@@ -358,13 +358,13 @@ impl<F> Handler<F> {
         function: &TransactionFn,
         limits: TimeLimits,
         connection: &mut PgConnection,
-        applied: &mut Vec<(Outcome, Reply)>,
+        applied: &mut Vec<Outcome>,
     ) -> Result<(), HandlerError> {
         let mut tx = connection.begin().await.map_err(HandlerError::of_own_step("BEGIN failed"))?;
         let mut rest = messages;
         let deadline = Some(Deadline { at: limits.end_by, store: &self.store });
 
-        let last_reply = loop {
+        let last_outcome = loop {
             let [message, later @ ..] = rest else { return Ok(()) };
             rest = later;
 
@@ -382,14 +382,14 @@ impl<F> Handler<F> {
             };
             let call = report::errors(call, self.error_hook.as_ref(), message, &self.source);
 
-            let (reply, next_tx) = call.instrument(span).await?;
-            let Some(next_tx) = next_tx else { break reply };
-            applied.push((Outcome::published(), reply));
+            let (outcome, next_tx) = call.instrument(span).await?;
+            let Some(next_tx) = next_tx else { break outcome };
+            applied.push(outcome);
             tx = next_tx;
         };
 
         ensure_ended(connection)?;
-        applied.push((Outcome::published(), last_reply));
+        applied.push(last_outcome);
         Ok(())
     }
 }
@@ -433,22 +433,10 @@ impl<F: 'static> Publisher for Handler<F> {
         true
     }
 
-    /// Tries every aggregate, since a publisher that wraps this one need not accept runs.
     async fn publish(&self, _destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
-        let mut outcomes: Vec<Outcome> = Vec::with_capacity(messages.len());
-        for message in messages {
-            let is_blocked = std::iter::zip(messages, &outcomes)
-                .any(|(earlier, outcome)| earlier.aggregate_id == message.aggregate_id && !outcome.is_published());
-            let result = if is_blocked { None } else { self.handle(std::slice::from_ref(message)).await.pop() };
-            outcomes.push(result.map_or(Outcome::Untried, |(outcome, _)| outcome));
-        }
+        let mut outcomes = self.handle(messages).await;
+        outcomes.resize(messages.len(), Outcome::Withheld);
         outcomes
-    }
-
-    async fn publish_with_replies(&self, _destination: &Destination, messages: &[Message]) -> Vec<(Outcome, Reply)> {
-        let mut results = self.handle(messages).await;
-        results.resize(messages.len(), (Outcome::Untried, Reply::None));
-        results
     }
 }
 
@@ -518,7 +506,6 @@ impl Event {
         let received = headers.remove("outbox:source").zip(headers.remove("outbox:id"));
         let (source, id) = received.unwrap_or_else(|| (own_source.to_owned(), message.id.to_string()));
         let written_at = headers.remove("outbox:time").and_then(|time| time.parse().ok());
-        let failed_tries = headers.remove(FAILED_TRIES_HEADER).and_then(|tries| tries.parse().ok()).unwrap_or(0);
         headers.retain(|name, _| !name.starts_with("outbox:"));
 
         Ok(Self {
@@ -534,7 +521,7 @@ impl Event {
             times: EventTimes {
                 enqueued_at: written_at.unwrap_or(message.created_at),
                 since_first_try: message.first_tried.unwrap_or_default(),
-                earlier_tries: u32::from(message.first_tried.is_some()).max(failed_tries),
+                earlier_tries: u32::from(message.first_tried.is_some()).max(message.failed_tries.unwrap_or(0)),
             },
             call_result: None,
         })

@@ -21,9 +21,10 @@ use super::gates::{self, GateFilter, MOST_COUNTED};
 use super::sample::SETTINGS;
 use super::withheld::Withheld;
 use crate::message::{MessageId, Status, UnknownStatus};
+use crate::model::error_code::ErrorCode;
 use crate::model::fingerprint::Fingerprint;
 use crate::model::gate_kind::GateKind;
-use crate::model::outcome::{ErrorCode, without_verdict};
+use crate::model::outcome::without_verdict;
 use crate::model::target::{Death, HoldKind};
 use crate::registry;
 use crate::registry::lease::{RouteTable, destination};
@@ -118,7 +119,11 @@ impl Blocked {
         matches!(self.state, HeadState::Dead | HeadState::Deferred | HeadState::Failing)
     }
 
-    /// The filter's fingerprint may name the cause, or a gate's fingerprint.
+    fn is_of_kind(&self, code: &str) -> bool {
+        self.kind.is_some_and(|kind| kind.code() == code)
+    }
+
+    /// The filter's fingerprint may name the cause, a gate's fingerprint, or its kind.
     pub(crate) fn matches(&self, filter: &GateFilter) -> bool {
         let allows = |wanted: &Option<String>, name: &str| wanted.as_ref().is_none_or(|wanted| wanted == name);
         let mut fingerprints = std::iter::once(&self.cause).chain(&self.gate_fingerprint);
@@ -126,7 +131,10 @@ impl Blocked {
             && allows(&filter.aggregate_type, &self.aggregate_type)
             && allows(&filter.event_type, &self.event_type)
             && filter.older_than.is_none_or(|min| self.age_seconds > min.as_secs_f64())
-            && filter.fingerprint.as_ref().is_none_or(|wanted| fingerprints.any(|it| it.is(wanted)))
+            && filter
+                .fingerprint
+                .as_ref()
+                .is_none_or(|wanted| self.is_of_kind(wanted) || fingerprints.any(|it| it.is(wanted)))
     }
 }
 

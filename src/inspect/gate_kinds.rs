@@ -7,9 +7,8 @@ use serde::{Serialize, Serializer};
 use super::calls::{self, CallState};
 use crate::inbox::effects::Effect;
 use crate::message::MessageId;
-use crate::model::crash;
+use crate::model::error_code::ErrorCode;
 use crate::model::gate_kind::GateKind;
-use crate::model::reply::TRANSACTION_ENDED;
 use crate::store::{Store, StoreError, failed};
 
 /// Messages per statement, so that each is short.
@@ -51,9 +50,8 @@ pub(crate) async fn gate_kinds(store: &Store, ids: &[MessageId]) -> Result<GateK
         let calls = calls::of(store, &claimed).await?;
 
         for row in rows {
-            let mut kinds =
-                GateKind::stored_with(row.lease_version, row.error_code.as_deref(), row.last_error.as_deref());
-            let error = row.last_error.as_deref().unwrap_or_default();
+            let mut kinds = GateKind::stored_with(row.lease_version, row.error_code.as_deref());
+            let code = ErrorCode::parse(row.error_code.as_deref());
 
             // A message that was a gate before the wait began keeps its code.
             if waiting.contains(&row.id) && !kinds.contains(&GateKind::MissingPredecessor) {
@@ -64,12 +62,12 @@ pub(crate) async fn gate_kinds(store: &Store, ids: &[MessageId]) -> Result<GateK
                 kinds.push(GateKind::KeyExpired);
             }
 
-            // The records decide this, as they do for a retry. They also cover what older dispatchers gated.
+            // The records decide this, as they do for a retry.
             match effects.get(&row.id) {
                 Some(Effect::Refused) => kinds.push(GateKind::RefusedButRecorded),
                 Some(Effect::Unapplied) => kinds.push(GateKind::NotApplied),
-                _ if error.starts_with(TRANSACTION_ENDED) => kinds.push(GateKind::TransactionEnded),
-                _ if error == crash::CRASHED => kinds.push(GateKind::Crashed),
+                _ if code == Some(ErrorCode::TransactionEnded) => kinds.push(GateKind::TransactionEnded),
+                _ if code == Some(ErrorCode::Crashed) => kinds.push(GateKind::Crashed),
                 _ if kinds.is_empty() => kinds.push(GateKind::Failed),
                 _ => {}
             }

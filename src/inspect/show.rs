@@ -37,6 +37,9 @@ pub struct Row {
     pub lease_version: i64,
     /// Why the last attempt did not succeed. It has a handler's text only if the login may read payloads.
     pub last_error: Option<String>,
+    /// The kind of that failure, or the kinds with which it was stored as a gate.
+    #[serde(skip)]
+    pub error_code: Option<String>,
     /// When it became dead; `None` unless it is, or an operator set its status by hand.
     pub died_at: Option<DateTime<Utc>>,
     /// When it became done.
@@ -164,6 +167,7 @@ pub(crate) async fn rows(store: &Store, ids: &[MessageId]) -> Result<Vec<Row>, S
             lease_until: row.lease_until,
             lease_version: row.lease_version,
             last_error: withheld.last_error(row.id, row.last_error),
+            error_code: row.error_code,
             died_at: row.died_at,
             done_at: row.done_at,
             skip_reason: row.skip_reason,

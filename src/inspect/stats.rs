@@ -143,7 +143,7 @@ pub struct Failing {
 /// The ten oldest messages that are failing at a handler. Without `only`, it may read every
 /// undelivered row.
 pub(crate) async fn failing(store: &Store, only: Option<MessageId>) -> Result<Vec<Failing>, StoreError> {
-    let rows = sqlx::query_file_as!(Failing, "src/inspect/sql/failing.sql", HANDLER_FAILED, only)
+    let rows = sqlx::query_file_as!(Failing, "src/inspect/sql/failing.sql", only)
         .fetch_all(store.executor())
         .await
         .map_err(failed("list failing messages"))?;

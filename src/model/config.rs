@@ -64,6 +64,9 @@ pub struct DispatcherConfig {
     /// Maximum publish requests in flight per destination, at least 1. Default 64. A
     /// [handler](crate::Publisher::is_handler) gets only as many as it can work on.
     pub concurrency: u32,
+    /// How many requests each handler can always take. Default 1. The adaptive limit stays between this and
+    /// `concurrency`. A handler that throttles, as with a 429, still gets fewer.
+    pub min_concurrency: u32,
     /// How long this dispatcher owns claimed rows, 2 s to 1 h. Default 60 s. At most 150 s if a
     /// destination has a [deduplication window](crate::Publisher::has_deduplication_window), as SQS does.
     pub lease: Duration,
@@ -87,6 +90,9 @@ pub struct DispatcherConfig {
     /// How long to keep done messages, at least 5 minutes. Default `None` (forever). One dispatcher
     /// at a time purges them.
     pub retention: Option<Duration>,
+    /// The longest loss of a direct route's inbox that heals without an operator (P13). Default 15 minutes. `None`
+    /// turns healing off.
+    pub heal_limit: Option<Duration>,
     /// How long a shutdown waits for requests in flight and for the database. Default 30 s.
     pub shutdown_grace: Duration,
 }
@@ -100,6 +106,7 @@ impl Default for DispatcherConfig {
             run_length: 50,
             group_batching: 1,
             concurrency: 64,
+            min_concurrency: 1,
             lease: Duration::from_mins(1),
             publish_timeout: Duration::from_secs(10),
             poll_interval: Duration::from_secs(1),
@@ -108,31 +115,9 @@ impl Default for DispatcherConfig {
             breaker: Backoff { base: Duration::from_secs(1), cap: Duration::from_secs(10) },
             sample_interval: Duration::from_secs(15),
             retention: None,
+            heal_limit: Some(Duration::from_mins(15)),
             shutdown_grace: Duration::from_secs(30),
         }
-    }
-}
-
-/// All settings of a dispatcher. [`DispatcherConfig`] is public and exhaustive, so a new one goes here.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DispatcherSettings {
-    pub(crate) config: DispatcherConfig,
-    /// How many requests each handler can always take.
-    pub(crate) min_concurrency: u32,
-    /// The longest loss of a direct route's inbox that heals without an operator (P13). `None` turns
-    /// healing off.
-    pub(crate) heal_limit: Option<Duration>,
-}
-
-impl Default for DispatcherSettings {
-    fn default() -> Self {
-        Self { config: DispatcherConfig::default(), min_concurrency: 1, heal_limit: Some(Duration::from_mins(15)) }
-    }
-}
-
-impl From<DispatcherConfig> for DispatcherSettings {
-    fn from(config: DispatcherConfig) -> Self {
-        Self { config, ..Self::default() }
     }
 }
 

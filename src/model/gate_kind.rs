@@ -266,25 +266,13 @@ impl GateKind {
 
     /// The kinds with which a message was stored as a gate, at its enqueue or its arrival in an inbox.
     ///
-    /// Only a message that no dispatcher has claimed has any. A later error comes from a handler or a
-    /// publisher, and so can say anything, and a dispatcher up to 0.3.0 leaves the old code beside it.
-    pub(crate) fn stored_with(lease_version: i64, error_code: Option<&str>, last_error: Option<&str>) -> Vec<Self> {
-        if lease_version > 0 {
-            return Vec::new();
-        }
-        match error_code {
-            Some(codes) => codes.split(',').filter_map(Self::from_code).collect(),
-            None => Self::in_released_error(last_error.unwrap_or_default()),
-        }
+    /// Only a message that no dispatcher has claimed has any.
+    pub(crate) fn stored_with(lease_version: i64, error_code: Option<&str>) -> Vec<Self> {
+        error_code.filter(|_| lease_version == 0).unwrap_or_default().split(',').filter_map(Self::from_code).collect()
     }
 
-    fn from_code(code: &str) -> Option<Self> {
+    pub(crate) fn from_code(code: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.code() == code)
-    }
-
-    /// Up to schema 42, a gate was stored without a code, and with the error `Code: detail. Code: detail`.
-    fn in_released_error(error: &str) -> Vec<Self> {
-        error.split(". ").filter_map(|reason| Self::from_code(reason.split_once(':')?.0)).collect()
     }
 }
 
@@ -306,20 +294,13 @@ mod tests {
     }
 
     #[test]
-    fn the_code_decides_whatever_the_error_says() {
-        let kinds = GateKind::stored_with(0, Some("InvalidContent,LateArrival"), Some("ChangedReplay: reworded"));
+    fn a_code_can_name_several_kinds() {
+        let kinds = GateKind::stored_with(0, Some("InvalidContent,LateArrival"));
         assert_eq!(kinds, [GateKind::InvalidContent, GateKind::LateArrival]);
     }
 
     #[test]
-    fn a_released_error_has_all_its_kinds() {
-        let error = "InvalidContent: it exceeds 4 MiB as JSON: replace or skip it. LateArrival: it arrived late";
-        assert_eq!(GateKind::stored_with(0, None, Some(error)), [GateKind::InvalidContent, GateKind::LateArrival]);
-    }
-
-    #[test]
     fn a_claimed_message_has_lost_its_stored_kinds() {
-        assert_eq!(GateKind::stored_with(1, None, Some("LateArrival: says the handler")), []);
-        assert_eq!(GateKind::stored_with(1, Some("LateArrival"), Some("HTTP 422")), []);
+        assert_eq!(GateKind::stored_with(1, Some("LateArrival")), []);
     }
 }

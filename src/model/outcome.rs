@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::message::Message;
 use crate::model::backoff::{Backoff, jitter};
+use crate::model::publish_error::{Origin, PublishError};
 use crate::model::url_secrets::without_url_secrets;
 
 /// Maximum length of a stored error, in characters.
@@ -13,10 +14,10 @@ pub(crate) const MAX_ERROR_CHARS: usize = 500;
 /// the circuit breaker schedules retries instead.
 pub(crate) const MAX_OUTAGE_WAIT: Duration = Duration::from_secs(30);
 
-/// Starts the `last_error` of [`ErrorCode::HandlerFailed`]. Programs up to 0.3.0 have only this text.
+/// Starts the `last_error` of a failure at a handler that will be retried.
 pub(crate) const HANDLER_FAILED: &str = "handler failed: ";
 
-/// Starts the `last_error` of [`ErrorCode::Deferred`].
+/// Starts the `last_error` of a deferral.
 const DEFERRED: &str = "deferred: ";
 
 /// How the stored error of a message starts whose destination was down.
@@ -28,8 +29,17 @@ pub(crate) const RESPONSE: &str = "; response: ";
 /// What the database leaves of that in `last_error`. See the SQL function `outbox_split_error`.
 pub(crate) const WITHHELD: &str = "(withheld)";
 
+/// Starts the reason of a handler's deferral.
+pub(crate) const NOT_READY: &str = "the handler is not ready for it";
+
+/// Starts the reason of a handler that cannot read a payload.
+pub(crate) const INVALID_PAYLOAD: &str = "InvalidPayload";
+
 /// The minimum delay of a handler's deferral.
 pub(crate) const MIN_DEFER: Duration = Duration::from_secs(1);
+
+/// So many crashes during a call that ran alone make its message a gate.
+pub(crate) const MAX_CRASHES: i16 = 3;
 
 /// Jitter lengthens a deferral by up to its delay divided by this.
 const DEFER_JITTER_DIVISOR: u32 = 5;
@@ -94,6 +104,7 @@ impl Trouble {
 
 /// The result of publishing one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Outcome {
     /// The broker acknowledged this message, or is already in the requested state.
     Published {
@@ -102,11 +113,14 @@ pub enum Outcome {
         /// The broker's sequence number of the accepted message, if it has one.
         broker_sequence: Option<String>,
     },
+    /// A function in this process has applied the message, and its record is committed. It counts as
+    /// [published](Self::is_published), and the dispatcher need not read that record.
+    Applied,
     /// A transient failure of this message. Counts as an attempt. The message is retried after a
     /// backoff, or becomes dead if no attempts remain.
     Backoff {
         /// What went wrong.
-        error: String,
+        error: PublishError,
     },
     /// The application is not ready for this message. Does not count as an attempt. The message is
     /// retried after `delay` and up to a fifth more, but at the latest at the maximum age. Past that, it becomes dead.
@@ -114,12 +128,12 @@ pub enum Outcome {
         /// How long to wait.
         delay: Duration,
         /// What it waits for.
-        reason: String,
+        reason: PublishError,
     },
     /// The message can never be accepted. It becomes dead immediately and gates its aggregate (P3).
     Permanent {
         /// What went wrong.
-        error: String,
+        error: PublishError,
     },
     /// A destination failure. Does not count as an attempt, and is retried indefinitely (P7). The
     /// circuit breaker opens if no other request succeeds. [`Throttled`](Trouble::Throttled) reduces
@@ -129,24 +143,27 @@ pub enum Outcome {
         /// The kind of failure.
         trouble: Trouble,
         /// What went wrong.
-        error: String,
+        error: PublishError,
     },
     /// The request timed out. Treated as `Backoff` if the message was sent alone while the
     /// destination accepted others, and as `Unavailable` otherwise.
     TimedOut {
         /// What went wrong.
-        error: String,
+        error: PublishError,
     },
     /// An unexpected failure. Counts as an attempt and is logged as an error. The message waits for
     /// its lease to expire, so that fast retries do not hide a bug.
     Unclassified {
         /// What went wrong.
-        error: String,
+        error: PublishError,
     },
-    /// Withheld to preserve order, because an earlier message of its aggregate in this request was
+    /// Not sent, to preserve the order, because an earlier message of its aggregate in this request was
     /// not published. The message is released, and this does not count as an attempt. Treated as
     /// `Unclassified` if there is no such earlier message.
     Untried,
+    /// Not started, because its turn did not come in time. The message is released, and this does not count as
+    /// an attempt.
+    Withheld,
 }
 
 impl Outcome {
@@ -156,56 +173,59 @@ impl Outcome {
         Self::Published { broker_message_id: None, broker_sequence: None }
     }
 
-    /// Whether the broker confirmed the message.
+    /// Whether the destination confirmed the message.
     #[must_use]
     pub const fn is_published(&self) -> bool {
-        matches!(self, Self::Published { .. })
+        matches!(self, Self::Published { .. } | Self::Applied)
+    }
+
+    /// Whether the message was left out of its request.
+    pub(crate) const fn is_unsent(&self) -> bool {
+        matches!(self, Self::Untried | Self::Withheld)
+    }
+
+    /// Why it has failed or was deferred.
+    #[must_use]
+    pub const fn error(&self) -> Option<&PublishError> {
+        match self {
+            Self::Backoff { error }
+            | Self::Defer { reason: error, .. }
+            | Self::Permanent { error }
+            | Self::Unavailable { error, .. }
+            | Self::TimedOut { error }
+            | Self::Unclassified { error } => Some(error),
+            Self::Published { .. } | Self::Applied | Self::Untried | Self::Withheld => None,
+        }
+    }
+
+    pub(crate) const fn error_mut(&mut self) -> Option<&mut PublishError> {
+        match self {
+            Self::Backoff { error }
+            | Self::Defer { reason: error, .. }
+            | Self::Permanent { error }
+            | Self::Unavailable { error, .. }
+            | Self::TimedOut { error }
+            | Self::Unclassified { error } => Some(error),
+            Self::Published { .. } | Self::Applied | Self::Untried | Self::Withheld => None,
+        }
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        self.error().map_or(Origin::Unknown, PublishError::origin)
     }
 
     /// The outcome's name in metrics and logs.
     #[must_use]
     pub const fn class(&self) -> &'static str {
         match self {
-            Self::Published { .. } => "published",
+            Self::Published { .. } | Self::Applied => "published",
             Self::Backoff { .. } => "backoff",
             Self::Defer { .. } => "defer",
             Self::Permanent { .. } => "permanent",
             Self::Unavailable { .. } => "unavailable",
             Self::TimedOut { .. } => "timed out",
             Self::Unclassified { .. } => "unclassified",
-            Self::Untried => "untried",
-        }
-    }
-}
-
-/// The kind of a message's last failure, as `error_code` stores it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ErrorCode {
-    /// It spent an attempt, or is dead.
-    Failed,
-    Deferred,
-    /// Its destination was unavailable, or it has none.
-    Unavailable,
-    /// It failed at a handler and will be retried. `status` lists it, and `skip` accepts it.
-    HandlerFailed,
-}
-
-impl ErrorCode {
-    pub(crate) const fn of(outcome: &Outcome, is_invalid_payload: bool) -> Self {
-        match outcome {
-            Outcome::Defer { .. } if is_invalid_payload => Self::HandlerFailed,
-            Outcome::Defer { .. } => Self::Deferred,
-            Outcome::Unavailable { .. } | Outcome::TimedOut { .. } => Self::Unavailable,
-            _ => Self::Failed,
-        }
-    }
-
-    pub(crate) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Failed => "failed",
-            Self::Deferred => "deferred",
-            Self::Unavailable => "unavailable",
-            Self::HandlerFailed => "handler_failed",
+            Self::Untried | Self::Withheld => "untried",
         }
     }
 }
@@ -274,6 +294,7 @@ impl Patience {
                 broker_message_id: broker_message_id.as_deref().map(clean),
                 broker_sequence: broker_sequence.as_deref().map(clean),
             }),
+            Outcome::Applied => Some(Verdict::Done { broker_message_id: None, broker_sequence: None }),
             Outcome::Backoff { error } if attempts >= self.max_attempts => {
                 Some(Verdict::Dead { error: clean(&format!("retries exhausted after {attempts} attempts: {error}")) })
             }
@@ -298,27 +319,21 @@ impl Patience {
                 delay: jitter(wait.min(MAX_OUTAGE_WAIT)),
                 error: clean(&format!("{UNAVAILABLE}{error}")),
             }),
-            Outcome::Unclassified { .. } | Outcome::Untried => None,
+            Outcome::Unclassified { .. } | Outcome::Untried | Outcome::Withheld => None,
         }
     }
 
     /// The verdict on a message that went to a handler, once its failure has been attributed.
-    pub(crate) fn handler_verdict(
-        &self,
-        message: &Message,
-        outcome: Outcome,
-        is_invalid_payload: bool,
-        wait: Duration,
-    ) -> Option<Verdict> {
+    pub(crate) fn handler_verdict(&self, message: &Message, outcome: Outcome, wait: Duration) -> Option<Verdict> {
         // grows with the time that it has been failing, which survives restarts
         let growing = message.first_tried.unwrap_or_default().max(self.backoff.base).min(self.backoff.cap);
-        let uncounted = |wait: Duration, error| {
+        let uncounted = |wait: Duration, error: PublishError| {
             let wait = wait.min(MAX_OUTAGE_WAIT);
-            Verdict::Defer { delay: wait / 2 + jitter(wait / 2), error }
+            Verdict::Defer { delay: wait / 2 + jitter(wait / 2), error: error.to_string() }
         };
 
         let mut verdict = match outcome {
-            Outcome::Defer { reason, .. } if is_invalid_payload => uncounted(growing, reason),
+            Outcome::Defer { reason, .. } if reason.origin() == Origin::InvalidPayload => uncounted(growing, reason),
             Outcome::Defer { .. } => return self.verdict(message, outcome, wait),
             Outcome::Unavailable { trouble: Trouble::Network, error } => uncounted(wait, error),
             Outcome::Unavailable { error, .. } => uncounted(growing, error),
@@ -336,19 +351,6 @@ impl Patience {
 /// The reason of a deferral, without the prefix that its stored error has.
 pub(crate) fn deferral_reason(error: &str) -> &str {
     error.strip_prefix(DEFERRED).unwrap_or(error)
-}
-
-/// Whether a stored error is that of a deferral. This is only for the label of a `Row`, which is
-/// released and cannot get the error code. A handler's text never starts a stored error of a pending
-/// message, because [`HANDLER_FAILED`] precedes it.
-pub(crate) fn reads_as_deferral(error: &str) -> bool {
-    error.starts_with(DEFERRED)
-}
-
-/// Whether a pending message's stored error is that of its destination's outage.
-#[cfg(feature = "console")]
-pub(crate) fn reads_as_outage(error: &str) -> bool {
-    error.starts_with(UNAVAILABLE)
 }
 
 /// The part of an error that may appear in logs, spans and outage records.
@@ -387,6 +389,7 @@ mod tests {
             first_tried: None,
             created_at: chrono::DateTime::UNIX_EPOCH,
             age,
+            ..Message::default()
         }
     }
 
@@ -420,7 +423,7 @@ mod tests {
     #[test]
     fn jitter_only_lengthens_a_deferral() {
         let asked = Duration::from_secs(30);
-        let delay = |_| match verdict(1, Outcome::Defer { delay: asked, reason: String::new() }) {
+        let delay = |_| match verdict(1, Outcome::Defer { delay: asked, reason: PublishError::default() }) {
             Some(Verdict::Defer { delay, .. }) => delay,
             other => panic!("{other:?} is no deferral"),
         };
@@ -475,8 +478,8 @@ mod tests {
     fn the_delay_after_an_unattributed_failure_grows_to_a_bound() {
         for (failing_for, most) in [(0, 1), (8, 8), (86_400, 30)] {
             let message = Message { first_tried: Some(Duration::from_secs(failing_for)), ..message(1, Duration::ZERO) };
-            let outcome = Outcome::Unavailable { trouble: Trouble::Internal, error: String::new() };
-            let verdict = Patience::default().handler_verdict(&message, outcome, false, Duration::ZERO);
+            let outcome = Outcome::Unavailable { trouble: Trouble::Internal, error: PublishError::default() };
+            let verdict = Patience::default().handler_verdict(&message, outcome, Duration::ZERO);
             let most = Duration::from_secs(most);
             assert!(matches!(verdict, Some(Verdict::Defer { delay, .. }) if (most / 2..=most).contains(&delay)));
         }
@@ -485,7 +488,9 @@ mod tests {
     #[test]
     fn an_error_text_is_stored_short_and_without_nul() {
         let huge = "\0é".repeat(1_000_000);
-        let Some(Verdict::Dead { error }) = verdict(1, Outcome::Permanent { error: huge }) else { panic!("not dead") };
+        let Some(Verdict::Dead { error }) = verdict(1, Outcome::Permanent { error: huge.into() }) else {
+            panic!("not dead")
+        };
         assert_eq!(error, "é".repeat(MAX_ERROR_CHARS));
     }
 }

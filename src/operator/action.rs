@@ -9,9 +9,9 @@ use super::calls::{self, CallDecision};
 use super::error::OperatorError;
 use super::obstacle::{Risk, may_have_arrived};
 use super::overrides::{OverridableGate, consequence};
-use super::repair::{Repair, Repaired};
+use super::replacement::{NewFields, Replacement};
 use super::resolution::{Answer, AnswerError, NewContents};
-use super::{repair, resolution};
+use super::{replacement, resolution};
 use crate::inbox;
 use crate::inbox::effects::{Contradiction, Effect};
 use crate::inspect::gate_kinds::GateKinds;
@@ -34,7 +34,7 @@ pub(super) const MAY_HAVE_ARRIVED: &str = "it may have arrived before, and its c
 #[derive(Clone, Copy, Debug)]
 pub struct Action<'a> {
     resolution: Answer<'a>,
-    pub(super) repair: Option<Repair<'a>>,
+    pub(super) fields: NewFields<'a>,
     pub(super) by: &'a str,
     reason: Option<&'a str>,
     pub(super) seen: Option<Seen<'a>>,
@@ -63,7 +63,7 @@ impl<'a> Action<'a> {
     pub const fn retry(by: &'a str, reason: Option<&'a str>) -> Self {
         Self {
             resolution: Answer::Retry,
-            repair: None,
+            fields: NewFields { aggregate_type: None, aggregate_id: None, event_type: None, is_text: false },
             by,
             reason,
             seen: None,
@@ -93,34 +93,33 @@ impl<'a> Action<'a> {
         for (part, text) in [("payload", contents.payload), ("headers object", contents.headers)] {
             text.map_or(Ok(()), json::check).map_err(|reason| OperatorError::InvalidJson { part, reason })?;
         }
-        Ok(Self { resolution: Answer::ReplaceContents(contents), ..Self::retry(by, Some(reason)) })
+        Ok(Self { resolution: Answer::Replace(contents), ..Self::retry(by, Some(reason)) })
     }
 
     /// Like [`replace`](Self::replace), but can also change aggregate and event type, and send text.
     ///
     /// # Errors
     /// As for [`replace`](Self::replace).
-    pub fn repair(
+    pub fn replace_fields(
         contents: NewContents<'a>,
-        repair: Repair<'a>,
+        fields: NewFields<'a>,
         by: &'a str,
         reason: &'a str,
     ) -> Result<Self, OperatorError> {
         let mut json = contents;
-        if let Some(body) = json.payload.take_if(|_| repair.is_text) {
+        if let Some(body) = json.payload.take_if(|_| fields.is_text) {
             text_body_size(body).map_err(AnswerError::Payload)?;
         }
-        let repair = (repair != Repair::default()).then_some(repair);
-        Ok(Self { resolution: Answer::ReplaceContents(contents), repair, ..Self::replace(json, by, reason)? })
+        Ok(Self { resolution: Answer::Replace(contents), fields, ..Self::replace(json, by, reason)? })
     }
 
-    /// Like [`repair`](Self::repair), for an inbox, where the limits of SQS do not apply.
+    /// Like [`replace_fields`](Self::replace_fields), for an inbox, where the limits of SQS do not apply.
     ///
     /// # Errors
     /// The payload is not JSON although it should be, or the headers are invalid.
-    pub fn repair_received(
+    pub fn replace_received(
         contents: NewContents<'a>,
-        repair: Repair<'a>,
+        fields: NewFields<'a>,
         by: &'a str,
         reason: &'a str,
     ) -> Result<Self, OperatorError> {
@@ -130,7 +129,7 @@ impl<'a> Action<'a> {
             if payload.contains('\0') {
                 return invalid("payload", "contains NUL, which PostgreSQL cannot store: remove it");
             }
-            if !repair.is_text
+            if !fields.is_text
                 && let Err(error) = serde_json::from_str::<serde::de::IgnoredAny>(payload)
             {
                 return invalid("payload", &format!("is not JSON ({error}): correct it, or pass --text"));
@@ -145,11 +144,7 @@ impl<'a> Action<'a> {
             }
         }
 
-        Ok(Self {
-            resolution: Answer::ReplaceContents(contents),
-            repair: Some(repair),
-            ..Self::retry(by, Some(reason))
-        })
+        Ok(Self { resolution: Answer::Replace(contents), fields, ..Self::retry(by, Some(reason)) })
     }
 
     /// Restricts [`apply`](Self::apply) and [`dry_run`](Self::dry_run) to the failure that the
@@ -309,24 +304,27 @@ impl<'a> Action<'a> {
         Ok(found)
     }
 
-    /// The gates that must go through [`repair_one`](Self::repair_one).
-    pub(super) async fn needs_repair(&self, store: &Store, deaths: &[Death]) -> Result<HashSet<MessageId>, StoreError> {
+    /// The gates that must go through [`replace_one`](Self::replace_one).
+    pub(super) async fn needs_replacement(
+        &self,
+        store: &Store,
+        deaths: &[Death],
+    ) -> Result<HashSet<MessageId>, StoreError> {
         let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
-        let may_displace_link = self.resolution.new_contents().is_some_and(|contents| contents.may_displace_link());
-        Ok(match (self.resolution, self.repair) {
-            (Answer::Skip, _) => HashSet::new(),
-            (_, Some(_)) => ids.into_iter().collect(),
-            (_, None) if may_displace_link => ids.into_iter().collect(),
-            (_, None) => repair::placeholders(store, &ids).await?.into_iter().collect(),
+        Ok(match self.resolution {
+            Answer::Skip => HashSet::new(),
+            Answer::Replace(_) => ids.into_iter().collect(),
+            // These have no contents that a retry could send.
+            Answer::Retry => replacement::placeholders(store, &ids).await?.into_iter().collect(),
         })
     }
 
-    pub(super) async fn repair_one(
+    pub(super) async fn replace_one(
         &self,
         store: &Store,
         (death, status): (&Death, Status),
         is_dry_run: bool,
-    ) -> Result<Repaired, StoreError> {
+    ) -> Result<Replacement, StoreError> {
         let failed = failed("replace");
 
         // Read committed: the order checks must see what was committed before the locks were taken.
@@ -334,30 +332,29 @@ impl<'a> Action<'a> {
         if !is_dry_run {
             self.write_consent(store, &mut tx, std::slice::from_ref(death), status).await?;
         }
-        let repaired = self.repair_within(store, &mut tx, (death, status), is_dry_run).await?;
+        let replaced = self.replace_within(store, &mut tx, (death, status), is_dry_run).await?;
 
-        match repaired {
-            Repaired::Done { .. } if !is_dry_run => resolution::commit(store, tx).await.map_err(&failed)?,
+        match replaced {
+            Replacement::Done { .. } if !is_dry_run => resolution::commit(store, tx).await.map_err(&failed)?,
             _ => tx.rollback().await.map_err(&failed)?,
         }
-        Ok(repaired)
+        Ok(replaced)
     }
 
-    pub(super) async fn repair_within(
+    pub(super) async fn replace_within(
         &self,
         store: &Store,
         tx: &mut PgConnection,
         (death, status): (&Death, Status),
         is_dry_run: bool,
-    ) -> Result<Repaired, StoreError> {
+    ) -> Result<Replacement, StoreError> {
         let Some(contents) = self.resolution.new_contents() else {
-            return Ok(Repaired::Rejected(format!(
+            return Ok(Replacement::Rejected(format!(
                 "it was invalid when it was written, so it needs `outbox replace`: see `outbox show {}`",
                 death.id
             )));
         };
         let audit = (!is_dry_run).then_some((self.by, self.reason.unwrap_or_default()));
-        let repair = self.repair.unwrap_or_default();
-        repair::repair_gate(store, tx, (death, status), contents, repair, audit).await
+        replacement::replace_head(store, tx, (death, status), contents, self.fields, audit).await
     }
 }

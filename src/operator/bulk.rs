@@ -15,7 +15,7 @@ use super::late::{InOrder, Order};
 use super::obstacle::Risk;
 use super::overrides::{Override, overrides};
 use super::reorder::{OrderRefused, Reordered, TRANSIENT_TIMEOUT};
-use super::repair::Repaired;
+use super::replacement::Replacement;
 use super::resolution;
 use super::resolution::{Answer, Overtaken};
 use super::single::FLIGHT_TIMEOUT;
@@ -49,7 +49,7 @@ pub struct Plan<'a> {
     unsendable: Vec<(MessageId, String)>,
     reordered: Vec<Reordered>,
     late: Vec<OrderRefused>,
-    needs_repair: HashSet<MessageId>,
+    needs_replacement: HashSet<MessageId>,
     overrides: Vec<Override>,
     warning: Option<String>,
 }
@@ -149,7 +149,7 @@ impl<'a> Plan<'a> {
             unsendable: Vec::new(),
             reordered: Vec::new(),
             late: Vec::new(),
-            needs_repair: HashSet::new(),
+            needs_replacement: HashSet::new(),
             overrides: Vec::new(),
             warning: None,
         }
@@ -242,15 +242,15 @@ impl<'a> Plan<'a> {
         let arrived = action.may_be_deduplicated(store, &ids).await?.into_iter().filter(|id| rejected_ids.insert(*id));
         unsendable.extend(arrived.map(|id| (id, MAY_HAVE_ARRIVED.to_owned())));
 
-        let needs_repair = action.needs_repair(store, &deaths).await?;
+        let needs_replacement = action.needs_replacement(store, &deaths).await?;
         if !action.applies_again {
             let recorded = action.inapplicable(store, &ids).await?.into_iter().filter(|it| rejected_ids.insert(it.id));
             unsendable.extend(recorded.map(|it| (it.id, RECORDED.to_owned())));
         }
         for SelectedMessage { seen, status, .. } in
-            accepted.iter().filter(|target| needs_repair.contains(&target.seen.id))
+            accepted.iter().filter(|target| needs_replacement.contains(&target.seen.id))
         {
-            if let Repaired::Rejected(reason) = action.repair_one(store, (seen, *status), true).await?
+            if let Replacement::Rejected(reason) = action.replace_one(store, (seen, *status), true).await?
                 && rejected_ids.insert(seen.id)
             {
                 unsendable.push((seen.id, reason));
@@ -258,7 +258,7 @@ impl<'a> Plan<'a> {
         }
 
         accepted.retain(|target| !rejected_ids.contains(&target.seen.id));
-        let mut plan = Self { rejected, unsendable, needs_repair, ..Self::unchecked(action, accepted) };
+        let mut plan = Self { rejected, unsendable, needs_replacement, ..Self::unchecked(action, accepted) };
         if action.resolution() != Answer::Skip {
             plan.check_order(store, |id| kinds.all(id).contains(&GateKind::LateArrival)).await?;
         }
@@ -431,7 +431,7 @@ impl<'a> Plan<'a> {
         progress: &mut Progress,
     ) -> Result<Option<Vec<Death>>, StoreError> {
         let ids = gates.iter().map(|gate| gate.id);
-        match self.action.resolve_in_order(store, &gates, Status::Dead, &self.needs_repair).await? {
+        match self.action.resolve_in_order(store, &gates, Status::Dead, &self.needs_replacement).await? {
             InOrder::Restored { reordered, resolved } => {
                 let taken: HashSet<_> = resolved.iter().collect();
                 progress.changed.extend(ids.filter(|id| !taken.contains(id)));
@@ -457,9 +457,9 @@ impl<'a> Plan<'a> {
         let known = progress.resolved.len();
         for status in [Status::Dead, Status::Pending, Status::Done] {
             let own = batch.iter().filter(|target| target.status == status).map(|target| target.seen.clone());
-            let (repairs, plain): (Vec<_>, Vec<_>) = own.partition(|seen| self.needs_repair.contains(&seen.id));
-            for seen in &repairs {
-                if let Repaired::Done { .. } = self.action.repair_one(store, (seen, status), false).await? {
+            let (replaced, plain): (Vec<_>, Vec<_>) = own.partition(|seen| self.needs_replacement.contains(&seen.id));
+            for seen in &replaced {
+                if let Replacement::Done { .. } = self.action.replace_one(store, (seen, status), false).await? {
                     progress.resolved.push(seen.id);
                 }
             }
@@ -485,7 +485,7 @@ fn check(action: &Action<'_>, filter: &GateFilter) -> Result<(), OperatorError> 
     if *filter == GateFilter::default() {
         return Err(OperatorError::NoFilter);
     }
-    if action.repair.is_some_and(|repair| repair.aggregate_id.is_some()) {
+    if action.fields.aggregate_id.is_some() {
         return Err(OperatorError::BulkMove);
     }
     if matches!(action.call_decision, Some(CallDecision::SupplyResult(_))) {

@@ -9,7 +9,7 @@ use sqlx::PgConnection;
 use super::action::Action;
 use super::error::OperatorError;
 use super::reorder::{self, Refusal, Reordered};
-use super::repair::Repaired;
+use super::replacement::Replacement;
 use super::resolution::{self, Answer};
 use crate::inspect;
 use crate::message::{MessageId, Status};
@@ -75,7 +75,7 @@ impl Action<'_> {
         store: &Store,
         deaths: &[Death],
         status: Status,
-        needs_repair: &HashSet<MessageId>,
+        needs_replacement: &HashSet<MessageId>,
     ) -> Result<InOrder, StoreError> {
         let Some(Death { aggregate_id, .. }) = deaths.first() else { return Ok(InOrder::Changed) };
         let failed = failed("restore the order");
@@ -91,14 +91,14 @@ impl Action<'_> {
         let mut resolved = Vec::new();
         for death in deaths {
             let placed = Death { id: new_ids.get(&death.id).copied().unwrap_or(death.id), ..death.clone() };
-            let is_repair = needs_repair.contains(&death.id);
+            let is_replacement = needs_replacement.contains(&death.id);
 
             let is_admitted = admitted.contains(&death.id);
-            let mut is_resolved = !is_admitted && self.write(store, &mut tx, (&placed, status), is_repair).await?;
+            let mut is_resolved = !is_admitted && self.write(store, &mut tx, (&placed, status), is_replacement).await?;
             // The move has made the late messages pending, and their failed successors. That is all that a retry does.
             if !is_resolved && (is_admitted || new_ids.contains_key(&death.id)) {
                 is_resolved = self.resolution() == Answer::Retry
-                    || self.write(store, &mut tx, (&placed, Status::Pending), is_repair).await?;
+                    || self.write(store, &mut tx, (&placed, Status::Pending), is_replacement).await?;
             }
             resolved.extend(is_resolved.then_some(death.id));
         }
@@ -116,16 +116,16 @@ impl Action<'_> {
         store: &Store,
         tx: &mut PgConnection,
         (death, status): (&Death, Status),
-        is_repair: bool,
+        is_replacement: bool,
     ) -> Result<bool, StoreError> {
         let deaths = std::slice::from_ref(death);
         if let Some(decision) = self.call_decision {
             decision.write(store, tx, (deaths, status), (self.by, self.reason())).await?;
         }
 
-        if is_repair {
-            let repaired = self.repair_within(store, tx, (death, status), false).await?;
-            return Ok(matches!(repaired, Repaired::Done { .. }));
+        if is_replacement {
+            let replaced = self.replace_within(store, tx, (death, status), false).await?;
+            return Ok(matches!(replaced, Replacement::Done { .. }));
         }
         Ok(!resolution::write(store, tx, deaths, status, self.resolution(), self.by, self.reason()).await?.is_empty())
     }

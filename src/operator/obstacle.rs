@@ -7,19 +7,9 @@ use crate::inspect::audit::Answered;
 use crate::inspect::blocked;
 use crate::inspect::show::{Head, HeldBy, Row};
 use crate::message::{MessageId, Status};
-use crate::model::outcome::without_verdict;
-use crate::publisher::rejection::Rejection;
+use crate::model::error_code::ErrorCode;
 use crate::store::{Store, StoreError};
 use crate::{inbox, inspect, registry};
-
-/// How the errors of `outbox_enqueue_or_gate` start. The audit log has no error codes, only these texts.
-const GATED_AT_ENQUEUE: [&str; 2] = ["InvalidContent:", "InvalidTime:"];
-
-/// The error of an older dispatcher for a text body, which it did not send.
-const TEXT_BODY_UNKNOWN: &str = r#"PreflightRejected: header name "outbox:body""#;
-
-/// How the error of `reap.sql` starts.
-const LEASE_EXPIRED: &str = "lease expired";
 
 /// Messages per statement.
 const PAGE: usize = 1_000;
@@ -114,7 +104,8 @@ pub(crate) async fn may_have_arrived(store: &Store, ids: &[MessageId]) -> Result
     for ids in ids.chunks(PAGE) {
         for row in inspect::rows(store, ids).await? {
             recorded.extend(required_types.contains(&row.aggregate_type).then_some(row.id));
-            let failure = Failure::of(row.status == Status::Pending, row.attempts > 0, row.last_error.as_deref());
+            let failure =
+                Failure::of(row.status == Status::Pending, row.last_error.is_some(), row.error_code.as_deref());
             found.extend((failure == Some(Failure::Unconfirmed) && !is_only_try_refused(&row)).then_some(row.id));
         }
         let entries = inspect::resolutions(store, ids).await?;
@@ -126,8 +117,9 @@ pub(crate) async fn may_have_arrived(store: &Store, ids: &[MessageId]) -> Result
 
 /// Whether it was claimed once, and its destination refused it for good, as a webhook does with status 422.
 fn is_only_try_refused(row: &Row) -> bool {
-    let is_refusal = |error: &str| without_verdict(error) == error && !error.starts_with(LEASE_EXPIRED);
-    row.status == Status::Dead && row.lease_version == 1 && row.last_error.as_deref().is_some_and(is_refusal)
+    let code = ErrorCode::parse(row.error_code.as_deref());
+    let is_refusal = matches!(code, Some(ErrorCode::Permanent | ErrorCode::Deferred));
+    row.status == Status::Dead && row.lease_version == 1 && is_refusal
 }
 
 /// How an attempt to send a message ended.
@@ -141,22 +133,20 @@ enum Failure {
 
 impl Failure {
     /// `None` if the message was never sent.
-    fn of(is_pending: bool, has_attempts: bool, error: Option<&str>) -> Option<Self> {
-        let error = error.unwrap_or_default();
-        // A pending message without an error was only held or scheduled.
-        let has_not_failed = is_pending && error.is_empty();
-        // After an attempt, the error is a publisher's, which may start with anything.
-        let was_gated_at_enqueue = !has_attempts && GATED_AT_ENQUEUE.iter().any(|start| error.starts_with(start));
-        if has_not_failed || was_gated_at_enqueue || error.starts_with(TEXT_BODY_UNKNOWN) {
-            return None;
+    fn of(is_pending: bool, has_error: bool, error_code: Option<&str>) -> Option<Self> {
+        match ErrorCode::parse(error_code) {
+            // It was only held or scheduled.
+            _ if is_pending && !has_error => None,
+            // It was stored as a gate.
+            None if error_code.is_some() => None,
+            Some(ErrorCode::Rejected) if !is_pending => Some(Self::Rejected),
+            _ => Some(Self::Unconfirmed),
         }
-        Some(if !is_pending && Rejection::parse(error).is_some() { Self::Rejected } else { Self::Unconfirmed })
     }
 
-    /// The failure that this audit entry resolved.
+    /// The failure that this audit entry resolved. An entry of an earlier release has no code, and counts as unconfirmed.
     fn before(Answered { action, before, .. }: &Answered) -> Option<Self> {
-        let has_attempts = before["attempts"].as_i64().is_some_and(|attempts| attempts > 0);
-        Self::of(before["status"] == "pending", has_attempts, before["last_error"].as_str())
+        Self::of(before["status"] == "pending", before["last_error"].is_string(), before["error_code"].as_str())
             .filter(|_| action != "reapply")
     }
 }

@@ -85,7 +85,7 @@ pub(super) const fn consequence(kind: GateKind, resolution: Answer<'_>) -> &'sta
     let guidance = kind.guidance();
     match resolution {
         Answer::Retry => guidance.retry,
-        Answer::Replace(_) | Answer::ReplaceContents(_) => guidance.replace,
+        Answer::Replace(_) => guidance.replace,
         Answer::Skip => guidance.skip,
     }
 }

@@ -1,6 +1,6 @@
-//! Writes retries, replacements and skips, each with its audit entry.
+//! Writes retries and skips, each with its audit entry.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use sqlx::{PgConnection, Postgres, Transaction};
 
@@ -9,7 +9,7 @@ use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
 use crate::store::{Store, StoreError, failed};
-use crate::validation::{InvalidMessage, MAX_BYTES, MAX_HEADERS, check_headers, check_payload};
+use crate::validation::{InvalidMessage, check_headers, check_payload};
 use crate::{inbox, inspect, registry};
 
 /// An operator's resolution of a dead message.
@@ -17,10 +17,8 @@ use crate::{inbox, inspect, registry};
 pub enum Answer<'a> {
     /// Resets its attempts and sends it again.
     Retry,
-    /// Retries it with this JSON payload. The old payload is kept in `outbox_replaced`.
-    Replace(&'a str),
-    /// Retries it with a new payload, new headers, or both.
-    ReplaceContents(NewContents<'a>),
+    /// Retries it with new contents. The old ones are kept in `outbox_replaced`.
+    Replace(NewContents<'a>),
     /// Marks it done without sending it.
     Skip,
 }
@@ -45,14 +43,6 @@ impl NewContents<'_> {
         self.payload.map_or(Ok(()), check_payload).map_err(AnswerError::Payload)?;
         self.headers.map_or(Ok(()), check_headers).map_err(AnswerError::Headers)
     }
-
-    /// Whether these could take the room for the link, beside what the message keeps: `outbox-binary`,
-    /// `outbox-cause` and its other part. Only the database can tell then.
-    pub(super) fn may_displace_link(&self) -> bool {
-        let headers = self.headers.and_then(|json| serde_json::from_str::<BTreeMap<String, String>>(json).ok());
-        let bytes = self.payload.map_or(0, str::len) + self.headers.map_or(0, str::len);
-        headers.is_some_and(|headers| headers.len() + 2 >= MAX_HEADERS) || bytes > MAX_BYTES / 2
-    }
 }
 
 impl<'a> Answer<'a> {
@@ -60,8 +50,7 @@ impl<'a> Answer<'a> {
     #[must_use]
     pub const fn new_contents(self) -> Option<NewContents<'a>> {
         match self {
-            Self::Replace(payload) => Some(NewContents { payload: Some(payload), headers: None, without_headers: &[] }),
-            Self::ReplaceContents(contents) => Some(contents),
+            Self::Replace(contents) => Some(contents),
             Self::Retry | Self::Skip => None,
         }
     }
@@ -159,44 +148,24 @@ impl Overtaken {
     }
 }
 
-/// Resolves these failures in one transaction, and returns the ids that took it, in order. The others
-/// have changed.
-///
-/// It does not search for overtaken messages: nothing behind a dead head can be claimed.
-pub(crate) async fn resolve(
-    store: &Store,
-    deaths: &[Death],
-    status: Status,
-    answer: Answer<'_>,
-    by: &str,
-    reason: Option<&str>,
-) -> Result<Vec<MessageId>, StoreError> {
-    let failed = failed(step(answer));
-
-    // Read committed, whatever the default is: unpark_next.sql must see what was parked before skip.sql had its locks.
-    let mut tx = store.begin().await.map_err(&failed)?;
-    let answered = write(store, &mut tx, deaths, status, answer, by, reason).await?;
-
-    commit(store, tx).await.map_err(&failed)?;
-    Ok(answered)
-}
-
 pub(super) const fn step(answer: Answer<'_>) -> &'static str {
     match answer {
         Answer::Retry => "retry",
-        Answer::Replace(_) | Answer::ReplaceContents(_) => "replace",
+        Answer::Replace(_) => "replace",
         Answer::Skip => "skip",
     }
 }
 
 /// Commits an action, and wakes the dispatchers.
-pub(super) async fn commit(store: &Store, mut tx: Transaction<'_, Postgres>) -> Result<(), sqlx::Error> {
+pub(crate) async fn commit(store: &Store, mut tx: Transaction<'_, Postgres>) -> Result<(), sqlx::Error> {
     sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await?;
     tx.commit().await
 }
 
-/// As [`resolve`], in the caller's transaction.
-pub(super) async fn write(
+/// Retries or skips these failures, and returns the ids that took it, in order. The others have changed.
+///
+/// It does not search for overtaken messages: nothing behind a dead head can be claimed.
+pub(crate) async fn write(
     store: &Store,
     tx: &mut PgConnection,
     deaths: &[Death],
@@ -215,21 +184,7 @@ pub(super) async fn write(
             let retry = sqlx::query_file_scalar!("src/operator/sql/retry.sql", &ids, &versions, by, reason, status);
             retry.fetch_all(store.within(tx)).await
         }
-        Answer::Replace(_) | Answer::ReplaceContents(_) => {
-            let NewContents { payload, headers, without_headers } = answer.new_contents().unwrap_or_default();
-            let replace = sqlx::query_file_scalar!(
-                "src/operator/sql/replace.sql",
-                &ids,
-                &versions,
-                by,
-                reason,
-                payload,
-                headers,
-                without_headers,
-                status
-            );
-            replace.fetch_all(store.within(tx)).await
-        }
+        Answer::Replace(_) => unreachable!("a replacement is written by `replacement::replace_head`"),
         Answer::Skip => {
             let skip = sqlx::query_file_scalar!("src/operator/sql/skip.sql", &ids, &versions, by, reason, status);
             skip.fetch_all(store.within(tx)).await
@@ -345,17 +300,4 @@ pub(super) async fn apply_again(
     let (ids, versions): (Vec<_>, Vec<_>) = messages.iter().map(|it| (it.id, it.lease_version)).unzip();
     let query = sqlx::query_file_scalar!("src/operator/sql/apply_again.sql", &ids, &versions, by, reason);
     query.fetch_all(store.within(tx)).await
-}
-
-/// Resolves one message without the further checks of an `Action`, as the first releases did.
-pub(crate) async fn resolve_one(
-    store: &Store,
-    id: MessageId,
-    answer: Answer<'_>,
-    by: &str,
-    reason: Option<&str>,
-) -> Result<(), AnswerError> {
-    let (death, status) = resolvable(store, id, answer).await?;
-    let resolved = resolve(store, &[death], status, answer, by, reason).await?;
-    if resolved.is_empty() { Err(AnswerError::Changed(id)) } else { Ok(()) }
 }

@@ -13,7 +13,7 @@ use super::error::OperatorError;
 use super::late::InOrder;
 use super::obstacle::{Obstacle, Risk};
 use super::reorder::{Reordered, TRANSIENT_TIMEOUT};
-use super::repair::Repaired;
+use super::replacement::Replacement;
 use super::resolution::{self, Answer, AnswerError};
 use crate::inbox::effects::Contradiction;
 use crate::inspect::{self, blocked};
@@ -86,7 +86,7 @@ impl Action<'_> {
             if status == Status::Done {
                 return Ok(Preview::default());
             }
-            match self.repair_if_needed(store, (&death, status), true).await {
+            match self.replace_if_needed(store, (&death, status), true).await {
                 Err(error) if was_claimed_meanwhile(&error, status) && Instant::now() < deadline => {}
                 moved => {
                     let moved = moved?.unwrap_or_default();
@@ -132,7 +132,7 @@ impl Action<'_> {
         }
 
         let risk = self.foreseen_risk(store, id).await?;
-        let moved = self.repair_if_needed(store, (&death, status), false).await?;
+        let moved = self.replace_if_needed(store, (&death, status), false).await?;
         if moved.is_none() && self.resolve(store, &[death], status).await?.is_empty() {
             return Err(AnswerError::Changed(id).into());
         }
@@ -156,11 +156,11 @@ impl Action<'_> {
         let id = death.id;
         let Some(order) = self.reordering(store, id).await.transpose() else { return Ok(None) };
         // Invalid contents are reported first, since no option helps against those.
-        let moved = self.repair_if_needed(store, (death, status), true).await?;
+        let moved = self.replace_if_needed(store, (death, status), true).await?;
         order?;
 
-        let needs_repair = moved.iter().map(|_| id).collect();
-        match self.resolve_in_order(store, std::slice::from_ref(death), status, &needs_repair).await? {
+        let needs_replacement = moved.iter().map(|_| id).collect();
+        match self.resolve_in_order(store, std::slice::from_ref(death), status, &needs_replacement).await? {
             InOrder::Restored { reordered, .. } => {
                 let obstacle = Obstacle::find(store, reordered.new_id(id)).await.ok().flatten();
                 let moved = moved.unwrap_or_default();
@@ -246,20 +246,20 @@ impl Action<'_> {
     }
 
     /// Returns the messages that moved, or `None` if the plain resolution applies instead.
-    async fn repair_if_needed(
+    async fn replace_if_needed(
         &self,
         store: &Store,
         (death, status): (&Death, Status),
         is_dry_run: bool,
     ) -> Result<Option<Vec<MessageId>>, OperatorError> {
         let id = death.id;
-        if !self.needs_repair(store, std::slice::from_ref(death)).await?.contains(&id) {
+        if !self.needs_replacement(store, std::slice::from_ref(death)).await?.contains(&id) {
             return Ok(None);
         }
-        match self.repair_one(store, (death, status), is_dry_run).await? {
-            Repaired::Done { moved } => Ok(Some(moved)),
-            Repaired::Rejected(reason) => Err(OperatorError::Unsendable { id, reason }),
-            Repaired::Changed => Err(AnswerError::Changed(id).into()),
+        match self.replace_one(store, (death, status), is_dry_run).await? {
+            Replacement::Done { moved } => Ok(Some(moved)),
+            Replacement::Rejected(reason) => Err(OperatorError::Unsendable { id, reason }),
+            Replacement::Changed => Err(AnswerError::Changed(id).into()),
         }
     }
 }

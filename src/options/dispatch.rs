@@ -124,7 +124,7 @@ impl DispatchArgs {
     pub(crate) fn read(mut self, database: &DatabaseArgs) -> Setup {
         let mut invalid = InvalidOptions::default();
         let left_types = if self.routing.embedded_handler { LeftTypes::Embedded } else { LeftTypes::None };
-        let settings = self.settings.settings();
+        let config = self.settings.config();
 
         let routed =
             self.routing.add_debezium_routes(self.transports.kafka.debezium()).and_then(|()| self.routing.target());
@@ -145,7 +145,7 @@ impl DispatchArgs {
 
         let transports = routing.map(|routing| self.transports.transports(routing.clone(), inboxes));
         let transports = transports.and_then(|it| invalid.note("Kafka connection", it)).map(|transports| Transports {
-            publish_timeout: settings.config.publish_timeout,
+            publish_timeout: config.publish_timeout,
             expected_rate: self.expected_rate,
             sns_safe_attributes: self.sns_safe_attributes,
             #[cfg(feature = "webhook")]
@@ -167,7 +167,7 @@ impl DispatchArgs {
             database_connections: self.database_connections,
             source: self.source,
             taken_sources: BTreeMap::new(),
-            settings,
+            config,
             target,
             transports,
             left_types,

@@ -4,7 +4,7 @@ use clap::Args;
 
 use crate::input::values::{Span, SpanOrOff, boolean, name, number};
 use crate::model::backoff::Backoff;
-use crate::model::config::{DispatcherConfig, DispatcherSettings};
+use crate::model::config::DispatcherConfig;
 use crate::model::outcome::Patience;
 use crate::registry::default_owner;
 
@@ -52,7 +52,7 @@ pub(crate) struct SettingsArgs {
     concurrency: u32,
     /// Requests that a handler can always take at once, however slow they are; a 429 still lowers that
     #[arg(long, env = "OUTBOX_MIN_CONCURRENCY", hide_env_values = true, value_name = "REQUESTS")]
-    #[arg(value_parser = number, default_value_t = DispatcherSettings::default().min_concurrency)]
+    #[arg(value_parser = number, default_value_t = default(|c| c.min_concurrency))]
     min_concurrency: u32,
     /// Maximum interval between polls when idle
     #[arg(long, env = "OUTBOX_POLL_INTERVAL", hide_env_values = true, value_name = "DURATION")]
@@ -106,7 +106,7 @@ pub(crate) struct SettingsArgs {
         value_name = "DURATION",
         allow_hyphen_values = true
     )]
-    #[arg(value_parser = SpanOrOff::any, default_value_t = SpanOrOff(DispatcherSettings::default().heal_limit))]
+    #[arg(value_parser = SpanOrOff::any, default_value_t = SpanOrOff(default(|c| c.heal_limit)))]
     heal_limit: SpanOrOff,
     /// How long shutdown waits for in-flight requests and the database
     #[arg(long, env = "OUTBOX_SHUTDOWN_GRACE", hide_env_values = true, value_name = "DURATION")]
@@ -116,14 +116,15 @@ pub(crate) struct SettingsArgs {
 
 impl SettingsArgs {
     /// The settings; not validated yet.
-    pub(crate) fn settings(self) -> DispatcherSettings {
-        let config = DispatcherConfig {
+    pub(crate) fn config(self) -> DispatcherConfig {
+        DispatcherConfig {
             owner: self.owner.unwrap_or_else(default_owner),
             batch_size: self.batch_size,
             batch_bytes: self.batch_bytes,
             run_length: self.run_length,
             group_batching: self.group_batching,
             concurrency: self.concurrency,
+            min_concurrency: self.min_concurrency,
             lease: self.lease.0,
             publish_timeout: self.publish_timeout.0,
             poll_interval: self.poll_interval.0,
@@ -136,8 +137,8 @@ impl SettingsArgs {
             breaker: Backoff { base: self.breaker_base.0, cap: self.breaker_cap.0 },
             sample_interval: self.sample_interval.0,
             retention: self.retention.map(|retention| retention.0),
+            heal_limit: self.heal_limit.0,
             shutdown_grace: self.shutdown_grace.0,
-        };
-        DispatcherSettings { config, min_concurrency: self.min_concurrency, heal_limit: self.heal_limit.0 }
+        }
     }
 }

@@ -167,6 +167,7 @@ mod tests {
             first_tried: None,
             created_at: chrono::DateTime::UNIX_EPOCH,
             age: Duration::ZERO,
+            ..Message::default()
         }
     }
 

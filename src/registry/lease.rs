@@ -30,12 +30,10 @@ pub(crate) struct RouteLease {
     pub(crate) conflict: Option<String>,
     /// Set if it runs beside a receiver.
     pub(crate) consumer: Option<Consumer>,
-    /// The Rust service that handles this inbox. Dispatchers before 0.8.0 name none.
+    /// The Rust service that handles this inbox.
     pub(crate) service: Option<String>,
-    /// Only for operators. Dispatchers before 0.6.0 report none.
+    /// Only for operators.
     pub(crate) handlers: Vec<HandlerLoad>,
-    /// It sends an inbox nothing ahead of what that is owed. Dispatchers before 0.6.0 would.
-    pub(crate) knows_debts: bool,
 }
 
 impl RouteLease {
@@ -69,7 +67,7 @@ pub(crate) async fn route_conflicts(store: &Store) -> Result<Vec<RouteConflict>,
     Ok(route_leases(store).await?.into_iter().filter_map(conflict).collect())
 }
 
-/// How many dispatchers have a route lease. Versions before 0.3.0 take none.
+/// How many dispatchers have a route lease.
 pub(crate) async fn running_dispatchers(store: &Store) -> Result<usize, StoreError> {
     Ok(route_leases(store).await?.len())
 }
@@ -95,7 +93,6 @@ pub(crate) async fn route_leases(store: &Store) -> Result<Vec<RouteLease>, Store
                 .map(|Json(webhooks)| Consumer { queues: row.source_queues, webhooks }),
             service: row.service,
             handlers: row.handlers.unwrap_or_default().0,
-            knows_debts: row.knows_debts,
         })
         .fetch_all(store.executor())
         .await
@@ -123,7 +120,6 @@ pub(crate) async fn renew_route_lease(
         lease.consumer.as_ref().map(|consumer| Json(&consumer.webhooks)) as _,
         Json(&lease.labels) as _,
         Json(&lease.handlers) as _,
-        lease.knows_debts,
         lease.service
     );
 

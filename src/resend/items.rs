@@ -169,6 +169,7 @@ pub(super) async fn sent_messages(
         first_tried: None,
         created_at: row.created_at,
         age: Duration::ZERO,
+        ..Message::default()
     });
     Ok(messages.map(|message| (message.id, message.decoded())).collect())
 }

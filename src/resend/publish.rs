@@ -70,8 +70,9 @@ impl Pass {
             Outcome::Unavailable { error, .. } | Outcome::TimedOut { error } => (attempts, error),
             Outcome::Permanent { error } => (MAX_ATTEMPTS, error),
             Outcome::Backoff { error } | Outcome::Unclassified { error } => (attempts + 1, error),
-            other => (attempts + 1, other.class().to_owned()),
+            other => (attempts + 1, other.class().into()),
         };
+        let cause = cause.to_string();
         if attempts < MAX_ATTEMPTS {
             self.lanes.push(Lane { head, attempts });
             return Some(Wait::Outage(cause));
@@ -209,10 +210,8 @@ async fn send(publisher: &impl Publisher, queue: &Destination, mut messages: &[M
         requests.push(async move {
             let failure = match timeout(REQUEST_TIMEOUT, publisher.publish(queue, batch)).await {
                 Ok(outcomes) if outcomes.len() == batch.len() => return outcomes,
-                Ok(_) => {
-                    Outcome::Unclassified { error: "the publisher returned a wrong number of outcomes".to_owned() }
-                }
-                Err(_) => Outcome::TimedOut { error: "the queue did not respond".to_owned() },
+                Ok(_) => Outcome::Unclassified { error: "the publisher returned a wrong number of outcomes".into() },
+                Err(_) => Outcome::TimedOut { error: "the queue did not respond".into() },
             };
             vec![failure; batch.len()]
         });

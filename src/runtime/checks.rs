@@ -15,7 +15,6 @@ use crate::display::sentence::with_causes;
 use crate::inbox::receiving::{ReceiverError, check_storing};
 use crate::inbox::subscription::{self, Subscription};
 use crate::model::check::{Check, State};
-use crate::model::config::DispatcherSettings;
 use crate::registry::agreement::{check_embedded_handler, check_route_conflicts};
 use crate::registry::shared_inbox::check_shared_inbox;
 use crate::schema::SchemaError;
@@ -109,13 +108,13 @@ impl Setup {
 
     /// The findings that need neither the database nor a destination.
     pub(crate) fn check_settings(&self) -> Vec<Check> {
-        let DispatcherSettings { config, min_concurrency, .. } = &self.settings;
+        let config = &self.config;
         let has_window = |routing: &Routing| routing.has(|kind| kind.traits().deduplication_window.is_some());
         let mut checks =
             if self.routing().is_some_and(has_window) { config.checks() } else { config.checks_without_window() };
 
-        if *min_concurrency > config.concurrency.max(1) {
-            checks.push(self.host.excessive_min_concurrency(*min_concurrency, config.concurrency));
+        if config.min_concurrency > config.concurrency.max(1) {
+            checks.push(self.host.excessive_min_concurrency(config.min_concurrency, config.concurrency));
         }
         checks.extend(self.routing().filter(|_| config.group_batching > 1).map(Routing::check_group_batching));
         checks.extend_from_slice(&self.invalid_options);
@@ -175,7 +174,7 @@ impl Setup {
         let mut is_unavailable = false;
 
         // Each step needs what the earlier ones have checked, and would only repeat their problem.
-        if has_no_problem(&checks) && self.settings.config.retention.is_some() {
+        if has_no_problem(&checks) && self.config.retention.is_some() {
             checks.push(inspect::check_retention(&store).await);
         }
         if has_no_problem(&checks) {

@@ -16,7 +16,7 @@ use crate::dispatcher::{Dispatcher, DispatcherError, Summary, maintain};
 use crate::inbox::receiving::ReceiverError;
 use crate::inbox::{Received, discards};
 use crate::model::check::State;
-use crate::model::config::{DispatcherConfig, DispatcherSettings};
+use crate::model::config::DispatcherConfig;
 use crate::registry::services;
 use crate::schema::pause::Sender;
 use crate::store::Store;
@@ -100,15 +100,17 @@ impl Part {
         let has_clients = !clients.is_empty();
         let connections = Connections { store: store.clone(), clients: Clients::new(clients) };
 
-        let mut settings = setup.settings.clone();
-        settings.config.wake_up &= !store.is_pooled();
+        let mut config = setup.config.clone();
+        config.wake_up &= !store.is_pooled();
         if lines.is_some() {
             // Lines are written one at a time anyway, and so keep the order of the claim.
-            settings.config.concurrency = 1;
+            config.concurrency = 1;
         }
-        let config = settings.config.clone();
-        let dispatcher =
-            if has_clients { Some(Box::new(dispatcher(&setup, &connections, source, settings).await?)) } else { None };
+        let dispatcher = if has_clients {
+            Some(Box::new(dispatcher(&setup, &connections, source, config.clone()).await?))
+        } else {
+            None
+        };
 
         let health = dispatcher.as_deref().map(Dispatcher::health).unwrap_or_default();
         if setup.host.service().is_some() {
@@ -179,10 +181,10 @@ async fn dispatcher(
     setup: &Setup,
     Connections { store, clients }: &Connections,
     source: &str,
-    settings: DispatcherSettings,
+    config: DispatcherConfig,
 ) -> Result<Dispatcher<Clients>, StartupFailed> {
     let left_types = setup.left_types(store).await.map_err(|error| StartupFailed::because(Cause::Database, &error))?;
-    let dispatcher = Dispatcher::with_settings(store.clone(), clients.clone(), settings)
+    let dispatcher = Dispatcher::new(store.clone(), clients.clone(), config)
         .map_err(|error| StartupFailed::because(Cause::Usage, &error))?
         .with_inboxes(clients.find())
         .sending_as(Sender { source: Some(source.to_owned()), addresses: setup.destination_addresses() })

@@ -10,7 +10,7 @@ use super::listing::Listing;
 use crate::inbox::receiving::VISIBILITY_TIMEOUT;
 use crate::inspect::check::budget::{PlannedPool, PoolUser};
 use crate::model::check::Check;
-use crate::model::config::DispatcherSettings;
+use crate::model::config::DispatcherConfig;
 use crate::model::warning::Warning;
 use crate::publisher::Destination;
 use crate::store::Login;
@@ -39,7 +39,7 @@ pub(crate) struct Setup {
     pub(crate) source: Option<String>,
     /// The sources of other outboxes that reach one of its destinations, each with the problem of having it too.
     pub(crate) taken_sources: BTreeMap<String, Check>,
-    pub(crate) settings: DispatcherSettings,
+    pub(crate) config: DispatcherConfig,
     pub(crate) target: Option<DeliveryTarget>,
     /// Also `None` without routes.
     pub(crate) transports: Option<Transports>,
@@ -99,7 +99,7 @@ impl Queues {
 
 impl Setup {
     /// A part without routes or receivers.
-    pub(crate) fn new(host: Host, login: Login, settings: DispatcherSettings) -> Self {
+    pub(crate) fn new(host: Host, login: Login, config: DispatcherConfig) -> Self {
         Self {
             host,
             listing: None,
@@ -108,7 +108,7 @@ impl Setup {
             database_connections: CONNECTIONS,
             source: None,
             taken_sources: BTreeMap::new(),
-            settings,
+            config,
             target: Some(DeliveryTarget::Embedded),
             transports: None,
             left_types: LeftTypes::None,
@@ -155,7 +155,7 @@ impl Setup {
     /// The pools that the dispatcher and its direct routes open.
     pub(crate) fn pools(&self) -> Vec<PlannedPool> {
         let pool = |login: &Login, size, user| PlannedPool { login: login.clone(), size, user };
-        let dispatcher = PoolUser::Dispatcher { listens: self.settings.config.wake_up };
+        let dispatcher = PoolUser::Dispatcher { listens: self.config.wake_up };
         let mut pools: Vec<_> = self.login.iter().map(|login| pool(login, self.pool_size(), dispatcher)).collect();
 
         if let Some(inboxes) = self.transports.as_ref().and_then(|transports| transports.inboxes.as_ref()) {

@@ -56,11 +56,18 @@ pub(crate) async fn migrate_consumer(store: &Store) -> Result<(), sqlx::Error> {
     }
     // A test cleaner deletes the row of settings, which no seal covers.
     let has_settings = sqlx::query_file_scalar!("src/schema/sql/has_consumer_settings.sql");
-    if seal::is_intact(&store.pool, SETTINGS, SCHEMA).await? && has_settings.fetch_one(&store.pool).await? {
+    let is_intact =
+        seal::is_intact(&store.pool, SETTINGS, SCHEMA).await? && has_settings.fetch_one(&store.pool).await?;
+    if is_intact && !has_legacy_form(store).await? {
         return Ok(());
     }
     create_consumer(&store.pool).await?;
     seal::renew(&mut *store.acquire().await?, SETTINGS, SCHEMA).await
+}
+
+/// Whether `outbox_consume` of an earlier release is installed. A migration drops it once its marks are assigned.
+pub(crate) async fn has_legacy_form(store: &Store) -> Result<bool, sqlx::Error> {
+    sqlx::query_file_scalar!("src/schema/sql/has_legacy_form.sql").fetch_one(store.executor()).await
 }
 
 /// Creates the roles and grants their privileges; see [`migrate::grant_roles`].

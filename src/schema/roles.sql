@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 63 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 66 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -47,7 +47,8 @@ GRANT SELECT, INSERT ON outbox_new_message TO outbox_producer;
 -- Dispatchers: where a message stands, never what it says. `outbox run`, `check`, `verify`
 GRANT SELECT, UPDATE (status, available_at, attempts, first_tried_at, lease_owner, lease_until, lease_version, parked,
                       last_error, died_at, newest_at_death, done_at, broker_message_id, broker_sequence, queue,
-                      done_below, lease_expired_at, error_code, cause_key) ON outbox TO outbox_dispatcher;
+                      done_below, lease_expired_at, error_code, cause_key, expired_leases, crashes, alone_in_lease,
+                      stopping_in_lease) ON outbox TO outbox_dispatcher;
 GRANT SELECT ON outbox_reopened TO outbox_dispatcher;
 GRANT SELECT, UPDATE (held_at) ON outbox_hold TO outbox_dispatcher;
 GRANT SELECT, UPDATE ON outbox_sample TO outbox_dispatcher;
@@ -180,7 +181,7 @@ BEGIN
                 'to create it as a member of outbox_reader, and run this again';
             RETURN;
     END;
-    IF (SELECT max(version) FROM outbox_migrations) <= 63 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 66 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_hold, outbox_replaced FROM outbox_responder;
     END IF;
     GRANT UPDATE (status, available_at, attempts, parked, died_at) ON outbox TO outbox_responder;
@@ -210,45 +211,43 @@ REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_deb
     outbox_apply_call, outbox_apply_check_predecessor, outbox_apply_check_wrapper,
     outbox_apply_duplicate, outbox_apply_lock, outbox_apply_lost_source, outbox_apply_moved,
     outbox_apply_reject, outbox_apply_reject_key, outbox_apply_wait, outbox_approve_watermark,
-    outbox_audit_advance_ids, outbox_audit_is_kept, outbox_await_restore, outbox_backfilled_from,
-    outbox_begin_call, outbox_begin_restore, outbox_begin_wait, outbox_called_at,
-    outbox_check_reader, outbox_classify, outbox_classify_by_age, outbox_classify_by_body,
-    outbox_classify_by_id, outbox_classify_by_order, outbox_classify_kafka,
+    outbox_audit_advance_ids, outbox_audit_is_kept, outbox_audit_updates_key, outbox_await_restore,
+    outbox_backfilled_from, outbox_begin_call, outbox_begin_restore, outbox_begin_wait,
+    outbox_called_at, outbox_check_reader, outbox_classify, outbox_classify_by_age,
+    outbox_classify_by_body, outbox_classify_by_id, outbox_classify_by_order, outbox_classify_kafka,
     outbox_classify_ordinary, outbox_classify_replay, outbox_compare, outbox_compare_done,
-    outbox_compat_incoming, outbox_compat_verdict, outbox_complete_rename, outbox_confirm_original,
-    outbox_decide_call, outbox_declare_remote_types, outbox_delete_replaced, outbox_effects,
-    outbox_end_call, outbox_end_catch_up, outbox_end_restore, outbox_enqueue_or_gate, outbox_erase,
-    outbox_exclude, outbox_failed_tries, outbox_fall_behind, outbox_follow_links,
-    outbox_forget_routes, outbox_forget_traits, outbox_guard_in_time, outbox_guard_insert,
-    outbox_had_link_digested, outbox_has_arrival, outbox_inbox_key, outbox_intact_since,
-    outbox_is_behind_move, outbox_is_untried, outbox_keep_identity, outbox_keep_schedule,
-    outbox_knows_order, outbox_lacking, outbox_lacks_predecessor, outbox_last_tried,
-    outbox_lease_schedule, outbox_leave_route, outbox_list_debts, outbox_lock_aggregates,
-    outbox_lock_call, outbox_lock_consumer, outbox_may_precede, outbox_move_refusal,
-    outbox_new_message_insert, outbox_note_answer, outbox_note_tries, outbox_note_watermark,
-    outbox_other_server, outbox_owe, outbox_owe_lost, outbox_owed, outbox_own_identity,
-    outbox_parse, outbox_percent_decode, outbox_percent_encode, outbox_place, outbox_place_next,
-    outbox_protect_gate, outbox_purge_records, outbox_purge_resends, outbox_raise_horizon,
-    outbox_raise_ids, outbox_read_watermark, outbox_recall_sources, outbox_receive,
-    outbox_receive_alias, outbox_receive_body, outbox_receive_by_body, outbox_receive_by_id,
-    outbox_receive_event, outbox_receive_is_behind_move, outbox_receive_json, outbox_receive_kafka,
-    outbox_receive_lock, outbox_receive_may_precede, outbox_receive_parse, outbox_receive_replay,
-    outbox_receive_sources, outbox_receive_unhandled_event, outbox_receive_verdict,
-    outbox_record_cause, outbox_record_failure, outbox_record_purge, outbox_record_reconciliation,
-    outbox_record_routes, outbox_record_service, outbox_recover, outbox_refusal,
-    outbox_refused_gates, outbox_remove_consumer, outbox_rename_consumer, outbox_reopen,
-    outbox_reorder, outbox_reorder_move, outbox_reorder_obstacle, outbox_reorder_plan,
-    outbox_repair, outbox_repaired, outbox_replay_digest, outbox_require_apply,
-    outbox_require_apply_for, outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle,
-    outbox_role_prefix, outbox_route_owes, outbox_route_reaches, outbox_save_schedule,
-    outbox_schedule_key, outbox_server_key, outbox_set_waiting, outbox_settle_move,
-    outbox_split_error, outbox_start_reading, outbox_statement_sees_record, outbox_stop_waiting,
-    outbox_store, outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_event,
+    outbox_complete_rename, outbox_confirm_original, outbox_decide_call,
+    outbox_declare_remote_types, outbox_delete_dependents, outbox_effects, outbox_end_call,
+    outbox_end_catch_up, outbox_end_restore, outbox_enqueue_or_gate, outbox_erase, outbox_exclude,
+    outbox_failed_tries, outbox_fall_behind, outbox_follow_links, outbox_forget_routes,
+    outbox_forget_traits, outbox_guard_in_time, outbox_guard_insert, outbox_had_link_digested,
+    outbox_has_arrival, outbox_inbox_key, outbox_intact_since, outbox_is_behind_move,
+    outbox_is_untried, outbox_keep_identity, outbox_keep_schedule, outbox_knows_order,
+    outbox_lacking, outbox_lacks_predecessor, outbox_last_tried, outbox_lease_schedule,
+    outbox_leave_route, outbox_list_debts, outbox_lock_aggregates, outbox_lock_call,
+    outbox_lock_consumer, outbox_may_precede, outbox_move_refusal, outbox_new_message_insert,
+    outbox_note_answer, outbox_note_tries, outbox_note_watermark, outbox_other_server, outbox_owe,
+    outbox_owe_lost, outbox_owed, outbox_own_identity, outbox_parse, outbox_percent_decode,
+    outbox_percent_encode, outbox_place, outbox_place_next, outbox_protect_gate,
+    outbox_purge_records, outbox_purge_resends, outbox_raise_horizon, outbox_raise_ids,
+    outbox_read_watermark, outbox_recall_sources, outbox_receive, outbox_receive_body,
+    outbox_receive_event, outbox_receive_json, outbox_receive_lock, outbox_receive_parse,
+    outbox_receive_sources, outbox_receive_unhandled_event, outbox_record_cause,
+    outbox_record_failure, outbox_record_purge, outbox_record_reconciliation, outbox_record_routes,
+    outbox_record_service, outbox_recover, outbox_refusal, outbox_refused_gates,
+    outbox_remove_consumer, outbox_rename_consumer, outbox_reopen, outbox_reorder,
+    outbox_reorder_move, outbox_reorder_obstacle, outbox_reorder_plan, outbox_repair,
+    outbox_repaired, outbox_replay_digest, outbox_require_apply, outbox_require_apply_for,
+    outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle, outbox_role_prefix,
+    outbox_route_owes, outbox_route_reaches, outbox_save_schedule, outbox_schedule_key,
+    outbox_server_key, outbox_set_waiting, outbox_settle_move, outbox_split_error,
+    outbox_start_reading, outbox_statement_sees_record, outbox_stop_waiting, outbox_store,
+    outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_event,
     outbox_store_gate, outbox_store_insert, outbox_store_lock, outbox_store_lock_ids,
     outbox_store_records, outbox_store_repeat, outbox_store_waits, outbox_stream,
     outbox_suspend_consumer, outbox_test_request, outbox_truncate, outbox_unapplied,
-    outbox_unhandled_among, outbox_unordered, outbox_unskip, outbox_unskip_obstacle, outbox_wake,
-    outbox_with_cause, outbox_write_watermark FROM PUBLIC;
+    outbox_unhandled_among, outbox_unordered, outbox_unskip, outbox_unskip_obstacle,
+    outbox_update_key, outbox_wake, outbox_with_cause, outbox_write_watermark FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox_accept_server, outbox_admit, outbox_admit_service,
     outbox_apply_lock, outbox_await_restore, outbox_backfilled_from, outbox_begin_call,

@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use sqlx::PgPool;
 
+use super::config_changes::ConfigChanges;
 use super::error::{Error, ErrorKind};
 use super::event::Event;
-use super::event_type::EventType;
 use super::function_table::FunctionTable;
 use super::functions::Functions;
 use super::outbox::Outbox;
 use super::schedule::ReconcileSchedule;
-use super::tx::{self, EventFn};
 use crate::inbox::handler::report::ErrorHook;
 use crate::inbox::handler::{HandlerError, Sharing};
-use crate::model::config::{DispatcherConfig, DispatcherSettings};
+use crate::model::config::DispatcherConfig;
 use crate::model::setting::database_url;
 use crate::model::warning::Warning;
+use crate::registry::default_owner;
 use crate::store::{Login, Store};
 #[cfg(feature = "sqs")]
 use crate::transport::aws::{AwsConfig, SdkConfig};
@@ -50,7 +50,7 @@ pub struct Service {
     pub(super) listen: Option<String>,
     #[cfg(feature = "monitoring")]
     pub(super) probes: super::probes::Probes,
-    pub(super) settings: DispatcherSettings,
+    pub(super) changes: ConfigChanges,
     pub(super) sharing: Sharing,
     pub(super) schedules: Vec<ReconcileSchedule>,
     pub(super) ignored_warnings: Vec<Warning>,
@@ -100,7 +100,7 @@ impl Service {
             listen: None,
             #[cfg(feature = "monitoring")]
             probes: super::probes::Probes::default(),
-            settings: DispatcherSettings::default(),
+            changes: ConfigChanges::default(),
             sharing: Sharing::Request,
             schedules: Vec::new(),
             ignored_warnings: Vec::new(),
@@ -116,29 +116,6 @@ impl Service {
     #[track_caller]
     pub fn functions<S, E>(mut self, functions: Functions<S, E>) -> Self {
         Arc::make_mut(&mut self.functions).merge(functions.table);
-        self
-    }
-
-    /// Like [`Functions::on`], for a function that has no state, takes a [`Tx`](super::Tx), and fails
-    /// with a [`HandlerError`]. It can be a closure, which is cloned for each event.
-    ///
-    /// # Panics
-    /// The event type has a function already.
-    #[track_caller]
-    pub fn on<T: Send + 'static>(mut self, event_type: EventType<T>, function: impl for<'t> EventFn<'t, T>) -> Self {
-        Arc::make_mut(&mut self.functions)
-            .add(event_type, move |event, tx, outbox| tx::call(function.clone(), event, tx, outbox));
-        self
-    }
-
-    /// Like [`Functions::on_tombstone`], for the kind of function that [`on`](Self::on) takes.
-    ///
-    /// # Panics
-    /// Its tombstones have a function already.
-    #[track_caller]
-    pub fn on_tombstone<T>(mut self, event_type: EventType<T>, function: impl for<'t> EventFn<'t, ()>) -> Self {
-        Arc::make_mut(&mut self.functions)
-            .add_for_tombstones(event_type, move |event, tx, outbox| tx::call(function.clone(), event, tx, outbox));
         self
     }
 
@@ -262,25 +239,22 @@ impl Service {
     }
 
     /// Deletes messages that have been done for this long. By default, they are kept.
-    pub const fn retention(mut self, retention: Duration) -> Self {
-        self.settings.config.retention = Some(retention);
-        self
+    pub fn retention(self, retention: Duration) -> Self {
+        self.configure(move |config| config.retention = Some(retention))
     }
 
     /// States how many functions can always run at once. Set it if they call a provider inside their
     /// transaction, whose slowness would look like a full pool. [`Functions::on_remote`] does not need it. See
-    /// [`Dispatcher::min_concurrency`](crate::Dispatcher::min_concurrency).
-    pub const fn min_concurrency(mut self, calls: u32) -> Self {
-        self.settings.min_concurrency = calls;
-        self
+    /// [`DispatcherConfig::min_concurrency`].
+    pub fn min_concurrency(self, calls: u32) -> Self {
+        self.configure(move |config| config.min_concurrency = calls)
     }
 
     /// Sets the longest loss that an inbox of a direct route gets again without an operator (P13). The
     /// default is 15 minutes. With zero, the inbox waits for `outbox restore` after any loss. `None` turns
     /// healing off, as for a staging copy. A loss lasts until the inbox's former server last answered.
-    pub const fn heal_limit(mut self, limit: Option<Duration>) -> Self {
-        self.settings.heal_limit = limit;
-        self
+    pub fn heal_limit(self, limit: Option<Duration>) -> Self {
+        self.configure(move |config| config.heal_limit = limit)
     }
 
     /// Compares the outbox with a consumer's inbox on a schedule, so that a message which is lost behind SQS or
@@ -330,8 +304,10 @@ impl Service {
 
     /// Changes the settings of both dispatchers. `publish_timeout` is also the timeout of a function,
     /// unless [`inbox_timeout`](Self::inbox_timeout) sets that.
-    pub fn configure(mut self, change: impl FnOnce(&mut DispatcherConfig)) -> Self {
-        change(&mut self.settings.config);
+    ///
+    /// `change` runs when the service starts, on the settings of `outbox.toml` or else on the defaults.
+    pub fn configure(mut self, change: impl Fn(&mut DispatcherConfig) + Send + Sync + 'static) -> Self {
+        self.changes.push(change);
         self
     }
 
@@ -366,7 +342,12 @@ impl Service {
         Self { allows_another_schema: true, ..self }
     }
 
-    /// Where its functions enqueue.
+    /// Its settings if it has no file.
+    pub(super) fn config(&self) -> DispatcherConfig {
+        self.changes.applied_to(DispatcherConfig { owner: default_owner(), ..DispatcherConfig::default() })
+    }
+
+    /// The outbox that it dispatches.
     pub(super) fn own_outbox(&self) -> Outbox {
         self.outbox.clone().unwrap_or_default()
     }

@@ -6,8 +6,6 @@ use super::builder::Service;
 use super::error::{Error, ErrorKind};
 use super::outbox::in_schema;
 
-const UNDEFINED_FUNCTION: &str = "42883";
-
 /// An event of a provider, for [`Service::receive`].
 #[derive(Clone, Copy, Debug)]
 pub struct ExternalEvent<'a> {
@@ -74,18 +72,8 @@ impl Service {
     /// The timeouts keep a request that hangs from holding its aggregate's lock.
     #[expect(clippy::disallowed_methods, reason = "the timeouts must be set before the statement starts")]
     async fn begin_with_timeouts(&self, schema: &str) -> Result<PgTransaction<'static>, sqlx::Error> {
-        let milliseconds = self.settings.config.publish_timeout.as_millis().to_string();
-        let begin = |file: &str| {
-            let timeouts = in_schema(&file.replace("{timeout}", &milliseconds), schema);
-            self.pool.begin_with(AssertSqlSafe(format!("BEGIN ISOLATION LEVEL READ COMMITTED; {timeouts}")))
-        };
-
-        match begin(include_str!("sql/begin_receive.sql")).await {
-            // A process that only receives may be deployed before its inbox is migrated.
-            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(UNDEFINED_FUNCTION) => {
-                begin(include_str!("sql/begin_receive_before_50.sql")).await
-            }
-            result => result,
-        }
+        let milliseconds = self.config().publish_timeout.as_millis().to_string();
+        let timeouts = in_schema(&include_str!("sql/begin_receive.sql").replace("{timeout}", &milliseconds), schema);
+        self.pool.begin_with(AssertSqlSafe(format!("BEGIN ISOLATION LEVEL READ COMMITTED; {timeouts}"))).await
     }
 }

@@ -12,7 +12,6 @@ use sqlx::PgTransaction;
 
 use super::event::Event;
 use super::event_type::EventType;
-use super::outbox::Outbox;
 use super::payload;
 use super::trace::{self, Trace};
 use crate::inbox::handler::remote::{CallSettings, FirstStep, RemoteFunction};
@@ -23,15 +22,11 @@ use crate::validation::MAX_BYTES;
 /// A running call of a function.
 pub(super) type Call<'a> = BoxFuture<'a, Result<(), HandlerError>>;
 
-/// A function together with the decoding of its payload.
-type Function =
-    Arc<dyn for<'a, 'c> Fn(handler::Event, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync>;
-
 /// What is registered for one kind of message.
 #[derive(Clone)]
 struct Registered {
-    /// What runs in the event's transaction.
-    function: Function,
+    /// What runs in the event's transaction. It decodes the payload.
+    function: TransactionFn,
     /// What runs before that, for a function in two steps.
     call: Option<RemoteCall>,
 }
@@ -90,7 +85,7 @@ impl FunctionTable {
     #[track_caller]
     pub(super) fn add<T: 'static, F>(&mut self, event_type: EventType<T>, function: F)
     where
-        F: for<'a, 'c> Fn(Event<T>, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync + 'static,
+        F: for<'a, 'c> Fn(Event<T>, &'a mut PgTransaction<'c>) -> Call<'a> + Send + Sync + 'static,
     {
         let read = move |raw| Event::read(event_type, raw);
         self.insert(Key::of(event_type, Content::Payload), decoding(read, function));
@@ -100,7 +95,7 @@ impl FunctionTable {
     #[track_caller]
     pub(super) fn add_for_tombstones<T, F>(&mut self, event_type: EventType<T>, function: F)
     where
-        F: for<'a, 'c> Fn(Event<()>, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync + 'static,
+        F: for<'a, 'c> Fn(Event<()>, &'a mut PgTransaction<'c>) -> Call<'a> + Send + Sync + 'static,
     {
         let read = |raw| Ok(Event::with_payload((), raw));
         self.insert(Key::of(event_type, Content::Tombstone), decoding(read, function));
@@ -125,7 +120,7 @@ impl FunctionTable {
             Box::pin(async move { encode_result(&calling.await?).map(Some) })
         });
 
-        let function: Function = Arc::new(move |mut raw, tx, _| {
+        let function: TransactionFn = Arc::new(move |mut raw, tx| {
             let result = payload::decode(&raw.call_result.take().unwrap_or_default()).map_err(|problem| {
                 HandlerError::invalid_payload(format!("the result of the call for {}: {problem}", event_type.name()))
             });
@@ -199,27 +194,25 @@ impl FunctionTable {
             Some(function) => Ok(Some(function)),
             None if self.find(Key { content: Content::Payload, ..key }).is_some() => {
                 Err(HandlerError::invalid_payload(format!(
-                    "{event_type} is a tombstone: handle it with Service::on_tombstone"
+                    "{event_type} is a tombstone: handle it with Functions::on_tombstone"
                 ))
                 .in_own_words())
             }
             None if self.ignored.contains(event_type) => Ok(None),
             None => Err(HandlerError::of_own_step("the event has no function")(format!(
-                "add {event_type} of the aggregate type {aggregate_type} with Service::on or Functions::on, or call \
-                 Service::ignore"
+                "add {event_type} of the aggregate type {aggregate_type} with Functions::on, or call Service::ignore"
             ))),
         }
     }
 
     /// All of them as the one function of a [`Handler`](handler::Handler).
-    pub(super) fn combined(self: Arc<Self>, outbox: Outbox) -> TransactionFn {
+    pub(super) fn combined(self: Arc<Self>) -> TransactionFn {
         Arc::new(move |event, tx| {
             let chosen = self.choose(&event);
-            let outbox = outbox.clone();
             Box::pin(async move {
                 match chosen? {
                     None => Ok(()),
-                    Some(Registered { function, .. }) => function(event, tx, &outbox).await,
+                    Some(Registered { function, .. }) => function(event, tx).await,
                 }
             })
         })
@@ -238,15 +231,15 @@ impl FunctionTable {
 fn decoding<T, R, F>(read: R, function: F) -> Registered
 where
     R: Fn(handler::Event) -> Result<Event<T>, HandlerError> + Send + Sync + 'static,
-    F: for<'a, 'c> Fn(Event<T>, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync + 'static,
+    F: for<'a, 'c> Fn(Event<T>, &'a mut PgTransaction<'c>) -> Call<'a> + Send + Sync + 'static,
 {
-    let function: Function = Arc::new(move |raw, tx, outbox| {
+    let function: TransactionFn = Arc::new(move |raw, tx| {
         let event = match read(raw) {
             Ok(event) => event,
             Err(error) => return Box::pin(ready(Err(error))),
         };
 
-        Box::pin(trace::handling(trace_of(&event), function(event, tx, outbox)))
+        Box::pin(trace::handling(trace_of(&event), function(event, tx)))
     });
     Registered { function, call: None }
 }

@@ -11,7 +11,6 @@ use sqlx::PgTransaction;
 use super::event::Event;
 use super::event_type::EventType;
 use super::function_table::{Call, FunctionTable};
-use super::outbox::Outbox;
 use crate::inbox::handler::HandlerError;
 
 const MAX_CALL_TIMEOUT: Duration = Duration::from_mins(30);
@@ -287,9 +286,9 @@ fn bound<S: Send + Sync + 'static, T: Send + 'static, E: 'static>(
     state: Arc<S>,
     classify: Arc<dyn Fn(E) -> HandlerError + Send + Sync>,
     function: impl for<'a, 'c> StateFn<&'a S, T, &'a mut PgTransaction<'c>, E>,
-) -> impl for<'a, 'c> Fn(Event<T>, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync + 'static {
+) -> impl for<'a, 'c> Fn(Event<T>, &'a mut PgTransaction<'c>) -> Call<'a> + Send + Sync + 'static {
     let shared = Arc::new((state, classify, function));
-    move |event, tx, _| {
+    move |event, tx| {
         let shared = Arc::clone(&shared);
         Box::pin(async move {
             let (state, classify, function) = &*shared;

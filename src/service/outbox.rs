@@ -84,7 +84,7 @@ impl Outbox {
         Ok(Statement { sql: in_schema(include_str!("sql/enqueue_many.sql"), &self.schema), parameter })
     }
 
-    pub(super) async fn write_one(&self, tx: &mut PgConnection, message: NewMessage) -> Result<MessageId, Error> {
+    async fn write_one(&self, tx: &mut PgConnection, message: NewMessage) -> Result<MessageId, Error> {
         ensure_open(tx).map_err(|error| ErrorKind::NoTransaction.because(error))?;
         let message = abort_on_error(tx, prepared(message)).await?;
         sqlx::query_scalar(AssertSqlSafe(in_schema(include_str!("sql/enqueue_one.sql"), &self.schema)))
@@ -100,11 +100,7 @@ impl Outbox {
             .map_err(|error| Error::of_statement(&self.schema, error))
     }
 
-    pub(super) async fn write_many(
-        &self,
-        tx: &mut PgConnection,
-        messages: Vec<NewMessage>,
-    ) -> Result<Vec<MessageId>, Error> {
+    async fn write_many(&self, tx: &mut PgConnection, messages: Vec<NewMessage>) -> Result<Vec<MessageId>, Error> {
         ensure_open(tx).map_err(|error| ErrorKind::NoTransaction.because(error))?;
         let Statement { sql, parameter } = abort_on_error(tx, self.statement(messages)).await?;
         let query = sqlx::query_scalar(AssertSqlSafe(sql)).bind(parameter);

@@ -140,15 +140,15 @@ impl Service {
             warn!("nothing dispatches the service's outbox: give the service a route, or start the program");
             // Its metrics let the messages raise an alert. A login that only enqueues cannot report them.
             let mut reporting = outbox;
-            reporting.settings.config.retention = None;
+            reporting.config.retention = None;
             parts.extend(self.part(reporting).await.ok());
         }
 
         if let Some(schema) = self.inbox() {
             let mut inbox = self.inbox_setup(schema, is_dev).map_err(misconfigured)?;
             if let Some(timeout) = self.inbox_timeout {
-                inbox.settings.config.publish_timeout = timeout;
-                inbox.settings.config.fit_to_timeout();
+                inbox.config.publish_timeout = timeout;
+                inbox.config.fit_to_timeout();
             }
             parts.push(self.part(inbox).await?);
         }
@@ -171,8 +171,8 @@ impl Service {
 
         let mut handler = None;
         if own.is_inbox || !own.own_types.is_empty() {
-            let function = Arc::clone(&self.functions).combined(self.own_outbox());
-            let timeout = setup.settings.config.publish_timeout;
+            let function = Arc::clone(&self.functions).combined();
+            let timeout = setup.config.publish_timeout;
             let all = Handler::<()>::of_transactions(self.pool.clone(), &opened.store, timeout, function).await;
             let aggregate_types = (!own.is_inbox).then(|| own.own_types.clone());
 
@@ -189,7 +189,7 @@ impl Service {
         let name = own.name();
         let mut setup = setup;
         if let Some(handler) = &handler {
-            setup.settings.config.fit_grace_to(handler.longest_remote_function());
+            setup.config.fit_grace_to(handler.longest_remote_function());
         }
 
         let handler = handler.map(|handler| Box::new(handler) as Box<dyn AnyClient>);

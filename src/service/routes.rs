@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tracing::warn;
 
 use super::builder::{Database, Service};
-use crate::model::config::DispatcherConfig;
 use crate::model::setting::bare;
 use crate::publisher::{Destination, Routes};
-use crate::registry;
 use crate::runtime::host::{FIRST_HANDLE_OWN, Host, ServicePart};
 use crate::runtime::overtaking::{self, Way};
 use crate::runtime::reconciler::Reconciler;
@@ -104,7 +102,8 @@ impl Service {
         }
 
         let inboxes = routing.to(Kind::Inbox).map(|routes| self.logins(&routes)).transpose()?;
-        Ok(setup.sending_by(Transports { inboxes, ..Transports::new(routing, self.settings.config.publish_timeout) }))
+        let transports = Transports { inboxes, ..Transports::new(routing, setup.config.publish_timeout) };
+        Ok(setup.sending_by(transports))
     }
 
     /// Under `outbox dev`, it has no queues.
@@ -141,12 +140,7 @@ impl Service {
     }
 
     fn setup(&self, schema: &str, is_inbox: bool) -> Setup {
-        let mut settings = self.settings.clone();
-        if settings.config.owner == DispatcherConfig::default().owner {
-            settings.config.owner = registry::default_owner();
-        }
-
-        let setup = Setup::new(self.host(schema, is_inbox), self.login(schema), settings);
+        let setup = Setup::new(self.host(schema, is_inbox), self.login(schema), self.config());
         let listing = (is_inbox || self.has_outbox()).then(|| self.listing(schema, is_inbox));
         Setup { listing, ignored_warnings: self.ignored_warnings.clone(), ..setup }
     }

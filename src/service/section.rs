@@ -13,10 +13,7 @@ use super::error::{Error, ErrorKind};
 use super::outbox::Outbox;
 use crate::display::sentence::safe;
 use crate::inbox::subscription::Subscription;
-use crate::model::backoff::Backoff;
 use crate::model::check::{Check, State};
-use crate::model::config::{DispatcherConfig, DispatcherSettings};
-use crate::model::outcome::Patience;
 use crate::model::warning::Warning;
 use crate::options::database::DatabaseArgs;
 use crate::options::routing::{DeclaredRoute, check_routes};
@@ -57,7 +54,7 @@ impl Service {
     /// Kafka and webhooks to the program, and logs a warning if it has such a part.
     ///
     /// [`run`](Self::run) refuses a route, a queue, a database URL, a schedule or a retention that the builder states as well.
-    /// Any other setting that the builder changes from its default replaces the file's. If the file gives the
+    /// Any other setting of the builder applies after the file's. If the file gives the
     /// service several inboxes with an embedded handler, choose one with [`inbox_schema`](Self::inbox_schema).
     ///
     /// # Errors
@@ -188,7 +185,7 @@ impl<'s> Section<'s> {
             (service.databases.values().any(|database| !database.has_pool), "`database`", "database-url-env"),
             (!service.schedules.is_empty(), "`reconcile`", "reconcile-every"),
             (!service.disjoint_types.is_empty(), "`disjoint_aggregate_ids`", "disjoint-aggregate-ids"),
-            (service.settings.config.retention.is_some(), "`retention`", "retention"),
+            (service.config().retention.is_some(), "`retention`", "retention"),
             (!service.own_types.iter().all(is_in_file), "`handle_own`", "require-apply-for"),
             (service.outbox.as_ref().map(|outbox| &*outbox.schema) != outbox_schema, "`outbox`", "schema"),
         ];
@@ -348,51 +345,14 @@ fn setup(
     });
     let setup = system.job(&own_part).map_err(|error| safe(&error.to_string()))?.setup;
 
-    let settings = overridden(setup.settings.clone(), &service.settings);
-    let publish_timeout = settings.config.publish_timeout;
+    let config = service.changes.applied_to(setup.config.clone());
+    let publish_timeout = config.publish_timeout;
     Ok(Setup {
         host: service.host(&part.schema, part.is_inbox()),
         listing: setup.listing.clone().map(|listing| service.completed(listing)),
-        settings,
+        config,
         transports: setup.transports.clone().map(|transports| Transports { publish_timeout, ..transports }),
         ignored_warnings: [&setup.ignored_warnings[..], &service.ignored_warnings].concat(),
         ..setup
     })
-}
-
-fn prefer_changed<T: PartialEq>(of_builder: T, default: &T, of_file: T) -> T {
-    if of_builder == *default { of_file } else { of_builder }
-}
-
-/// The file's settings, apart from those that the builder has changed.
-fn overridden(file: DispatcherSettings, builder: &DispatcherSettings) -> DispatcherSettings {
-    let default = DispatcherSettings::default();
-    macro_rules! chosen {
-        ($($field:ident).+) => {
-            prefer_changed(Clone::clone(&builder.$($field).+), &default.$($field).+, file.$($field).+)
-        };
-    }
-
-    let config = DispatcherConfig {
-        owner: chosen!(config.owner),
-        batch_size: chosen!(config.batch_size),
-        batch_bytes: chosen!(config.batch_bytes),
-        run_length: chosen!(config.run_length),
-        group_batching: chosen!(config.group_batching),
-        concurrency: chosen!(config.concurrency),
-        lease: chosen!(config.lease),
-        publish_timeout: chosen!(config.publish_timeout),
-        poll_interval: chosen!(config.poll_interval),
-        wake_up: chosen!(config.wake_up),
-        patience: Patience {
-            max_attempts: chosen!(config.patience.max_attempts),
-            max_defer_age: chosen!(config.patience.max_defer_age),
-            backoff: Backoff { base: chosen!(config.patience.backoff.base), cap: chosen!(config.patience.backoff.cap) },
-        },
-        breaker: Backoff { base: chosen!(config.breaker.base), cap: chosen!(config.breaker.cap) },
-        sample_interval: chosen!(config.sample_interval),
-        retention: file.config.retention,
-        shutdown_grace: chosen!(config.shutdown_grace),
-    };
-    DispatcherSettings { config, min_concurrency: chosen!(min_concurrency), heal_limit: chosen!(heal_limit) }
 }

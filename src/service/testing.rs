@@ -174,7 +174,7 @@ impl Test {
         let schema = inbox.unwrap_or(&outbox.schema);
         let (key, event) = self.store(schema, tried).await?;
 
-        let function = Arc::clone(functions).combined(outbox.clone());
+        let function = Arc::clone(functions).combined();
         let first_step = Arc::clone(functions).first_step();
         let was_answered = tried.call_result.is_some();
         if self.checks_rollback {
@@ -319,6 +319,7 @@ fn arriving(id: MessageId, message: &NewMessage, headers_json: String) -> Result
         first_tried: None,
         created_at: DateTime::UNIX_EPOCH,
         age: Duration::ZERO,
+        ..Message::default()
     };
     handler::Event::new(&claimed.decoded(), TEST_SOURCE)
 }

@@ -181,7 +181,7 @@ impl Part {
         };
 
         if self.is_inbox() && !self.has_setting("lease") {
-            job.setup.settings.config.fit_to_timeout();
+            job.setup.config.fit_to_timeout();
         }
         Ok(job)
     }

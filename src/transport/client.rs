@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use crate::inbox::handler::Handler;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
-use crate::model::reply::Reply;
 use crate::publisher::{Destination, Limits, Publisher};
 
 /// What the program needs from a transport besides publishing.
@@ -42,11 +41,7 @@ pub(crate) trait AnyClient: Any + Send + Sync {
     fn sends_links(&self, destination: &Destination) -> bool;
     fn retry_after(&self, destination: &Destination) -> Option<Duration>;
     fn pool_size(&self, destination: &Destination) -> Option<u32>;
-    fn publish<'a>(
-        &'a self,
-        destination: &'a Destination,
-        messages: &'a [Message],
-    ) -> BoxFuture<'a, Vec<(Outcome, Reply)>>;
+    fn publish<'a>(&'a self, destination: &'a Destination, messages: &'a [Message]) -> BoxFuture<'a, Vec<Outcome>>;
     fn connect(&self) -> BoxFuture<'_, Result<(), String>>;
     fn disconnect(&self) -> BoxFuture<'_, ()>;
 }
@@ -86,12 +81,8 @@ impl<C: Client> AnyClient for C {
         Publisher::source_name(self)
     }
 
-    fn publish<'a>(
-        &'a self,
-        destination: &'a Destination,
-        messages: &'a [Message],
-    ) -> BoxFuture<'a, Vec<(Outcome, Reply)>> {
-        Box::pin(Publisher::publish_with_replies(self, destination, messages))
+    fn publish<'a>(&'a self, destination: &'a Destination, messages: &'a [Message]) -> BoxFuture<'a, Vec<Outcome>> {
+        Box::pin(Publisher::publish(self, destination, messages))
     }
 
     fn connect(&self) -> BoxFuture<'_, Result<(), String>> {
@@ -158,10 +149,6 @@ impl Publisher for Clients {
     }
 
     async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
-        self.publish_with_replies(destination, messages).await.into_iter().map(|(outcome, _)| outcome).collect()
-    }
-
-    async fn publish_with_replies(&self, destination: &Destination, messages: &[Message]) -> Vec<(Outcome, Reply)> {
         self.of(destination).publish(destination, messages).await
     }
 }

@@ -137,7 +137,7 @@ impl Failure {
     /// The outcomes of a request that has failed so, given those that it would have had.
     pub(crate) fn applied_to(self, mut outcomes: Vec<Outcome>) -> Vec<Outcome> {
         for outcome in outcomes.iter_mut().filter(|outcome| outcome.is_published()) {
-            *outcome = Outcome::Unavailable { trouble: self.trouble, error: self.error.clone() };
+            *outcome = Outcome::Unavailable { trouble: self.trouble, error: self.error.clone().into() };
         }
         outcomes
     }
@@ -474,7 +474,7 @@ impl Publisher for InboxPublisher {
         let inboxes: Vec<_> = self.databases(destination).iter().flatten().collect();
         if inboxes.is_empty() {
             let error = format!("{destination} is not among the routes");
-            return vec![Outcome::Unclassified { error }; messages.len()];
+            return vec![Outcome::Unclassified { error: error.into() }; messages.len()];
         }
         let (valid, outcomes) = entries(self.source(), messages);
         if valid.is_empty() {

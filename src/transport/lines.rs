@@ -136,8 +136,9 @@ fn line(message: &Message) -> Result<Vec<u8>, Outcome> {
         payload,
         text: payload.is_none().then_some(body),
     });
-    let mut line = line
-        .map_err(|error| Outcome::Unclassified { error: format!("cannot serialize the message as JSON: {error}") })?;
+    let mut line = line.map_err(|error| Outcome::Unclassified {
+        error: format!("cannot serialize the message as JSON: {error}").into(),
+    })?;
     line.push(b'\n');
     Ok(line)
 }
@@ -190,7 +191,7 @@ impl Publisher for LinePublisher {
         if let Err(error) = self.write(lines).await {
             let error = format!("cannot write to {destination}: {error}");
             for outcome in outcomes.iter_mut().filter(|outcome| outcome.is_published()) {
-                *outcome = Outcome::Unavailable { trouble: Trouble::Internal, error: error.clone() };
+                *outcome = Outcome::Unavailable { trouble: Trouble::Internal, error: error.clone().into() };
             }
         }
         outcomes

@@ -156,7 +156,10 @@ impl Publisher for RoutedPublisher {
             }
             (_, Some(topics)) => topics.publish(destination, messages).await,
             _ => {
-                vec![Outcome::Unclassified { error: format!("{destination} is not among the routes") }; messages.len()]
+                vec![
+                    Outcome::Unclassified { error: format!("{destination} is not among the routes").into() };
+                    messages.len()
+                ]
             }
         }
     }

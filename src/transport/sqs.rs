@@ -11,7 +11,6 @@ use super::client::Client;
 use crate::message::Message;
 use crate::model::check::Check;
 use crate::model::outcome::Outcome;
-use crate::publisher::rejection::Rejection;
 use crate::publisher::routes::Targets;
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::transport::aws::{AwsConfig, credentials};
@@ -44,13 +43,6 @@ pub async fn identity() -> Result<(aws_sdk_sqs::config::Credentials, Option<Stri
     connect::check_authorities(&AwsConfig::DefaultChain)?;
     let config = AwsConfig::DefaultChain.load(None).await;
     Ok((credentials(&config).await.or(Err(SqsError::NoCredentials))?, config.region().map(ToString::to_string)))
-}
-
-/// Whether a stored `last_error` reports a rejection, by preflight validation or by SQS or SNS.
-#[must_use]
-#[doc(hidden)]
-pub fn is_refusal(last_error: &str) -> bool {
-    Rejection::parse(last_error).is_some()
 }
 
 /// Sends to SQS FIFO queues. Clones share one client.

@@ -30,7 +30,7 @@ use super::Kind;
 use super::client::Client;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
-use crate::model::reply::Reply;
+use crate::model::publish_error::Origin;
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
@@ -136,11 +136,11 @@ impl WebhookPublisher {
         try_join_all(config.endpoints().into_iter().map(|to| client::probe(to, &config.certificates))).await.map(drop)
     }
 
-    async fn post(&self, webhook: &Webhook, messages: &[Message]) -> Vec<(Outcome, Reply)> {
+    async fn post(&self, webhook: &Webhook, messages: &[Message]) -> Vec<Outcome> {
         let Shared { config, source, timeout, .. } = &*self.0;
         let Webhook { endpoint, pool, paused_until, announcement } = webhook;
         let is_batch = messages.len() != 1;
-        let for_all = |outcome| vec![(outcome, Reply::None); messages.len()];
+        let for_all = |outcome| vec![outcome; messages.len()];
         let deadline = Instant::now() + timeout.saturating_sub(TIMEOUT_MARGIN.min(*timeout / 10));
 
         let (secrets, fixed) = config.credentials(endpoint).await;
@@ -151,25 +151,25 @@ impl WebhookPublisher {
         let Request { mut headers, body } = match request {
             Ok(request) => request,
             Err(_) if is_batch => return for_all(Outcome::Untried),
-            Err(error) => return for_all(Outcome::Permanent { error }),
+            Err(error) => return for_all(Outcome::Permanent { error: error.into() }),
         };
         if config.quotes_key {
             request::quote_key(&mut headers);
         }
         headers.extend(fixed.to_map());
 
-        let lost = |outcome, reply| {
+        let lost = |outcome| {
             if is_batch {
                 webhook.refused_batch(None);
             }
-            vec![(outcome, reply); messages.len()]
+            for_all(outcome)
         };
         let sending = pool.client().await.post(endpoint.url.clone()).headers(headers).body(body).send();
 
         let (head, body) = match timeout_at(deadline, sending).await {
             // Also after a success: only a connection whose response was read can be reused.
             Ok(Ok(response)) => response::read(response, is_batch, deadline).await,
-            Ok(Err(error)) => return lost(client::outcome(endpoint, error), Reply::None),
+            Ok(Err(error)) => return lost(client::outcome(endpoint, error)),
             Err(_) => {
                 let error = format!(
                     "no response within {}{}: check the handler and its connection pool; a longer publish \
@@ -177,34 +177,34 @@ impl WebhookPublisher {
                     humantime::format_duration(*timeout),
                     endpoint.via()
                 );
-                return for_all(Outcome::TimedOut { error });
+                return for_all(Outcome::TimedOut { error: error.into() });
             }
         };
 
         let judge = |head: &Head, body: &[u8]| {
             if head.status.is_success() {
-                return (Outcome::published(), Reply::None);
+                return Outcome::published();
             }
             if let Some(pause) = response::pause(head, now()) {
                 let mut until = lock(paused_until);
                 *until = (*until).max(Some(Instant::now() + pause));
             }
             let sensitive = [endpoint.sensitive(), secrets.sensitive(), fixed.sensitive()].concat();
-            (response::failure(endpoint, head, &response::excerpt(body, sensitive), now()), response::reply(head))
+            response::failure(endpoint, head, &response::excerpt(body, sensitive), now())
         };
 
-        let (outcome, reply) = judge(&head, &body);
+        let outcome = judge(&head, &body);
         if !is_batch {
             if outcome.is_published() && config.format == Format::CloudEvents {
                 lock(announcement).update(&head, false);
             }
-            return vec![(outcome, reply)];
-        } else if matches!(reply, Reply::FromGateway | Reply::ServiceUnavailable | Reply::GatewayTimeout) {
-            return lost(outcome, reply);
+            return vec![outcome];
+        } else if matches!(outcome.origin(), Origin::Gateway | Origin::ServiceUnavailable | Origin::GatewayTimeout) {
+            return lost(outcome);
         } else if response::is_throttling(&head) {
             // A gateway counts requests, so the others stay together. The first one shows the error.
             let mut outcomes = for_all(Outcome::Untried);
-            outcomes[0] = (outcome, reply);
+            outcomes[0] = outcome;
             return outcomes;
         }
 
@@ -215,7 +215,7 @@ impl WebhookPublisher {
         lock(announcement).update(&head, true);
         results
             .iter()
-            .map(|it| it.as_ref().map_or((Outcome::Untried, Reply::None), |(head, body)| judge(head, body.as_bytes())))
+            .map(|it| it.as_ref().map_or(Outcome::Untried, |(head, body)| judge(head, body.as_bytes())))
             .collect()
     }
 }
@@ -273,17 +273,13 @@ impl Publisher for WebhookPublisher {
     }
 
     async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
-        self.publish_with_replies(destination, messages).await.into_iter().map(|(outcome, _)| outcome).collect()
-    }
-
-    async fn publish_with_replies(&self, destination: &Destination, messages: &[Message]) -> Vec<(Outcome, Reply)> {
         let Some(webhook) = self.0.webhooks.get(destination) else {
             let error = format!("{destination} is not among the routes");
-            return vec![(Outcome::Unclassified { error }, Reply::None); messages.len()];
+            return vec![Outcome::Unclassified { error: error.into() }; messages.len()];
         };
         // The handler may have withdrawn its announcement since this request was assembled.
         if !(1..=self.limits(destination).entries).contains(&messages.len()) {
-            return vec![(Outcome::Untried, Reply::None); messages.len()];
+            return vec![Outcome::Untried; messages.len()];
         }
         self.post(webhook, messages).await
     }

@@ -1,8 +1,8 @@
 -- What a consumer needs in its own database. Run by `outbox migrate --consumer`, or copy it into
 -- your own migrations. Safe to repeat, also beside running consumers. PostgreSQL 15 to 18.
 --
--- Public: outbox_deduplicate, outbox_admitted, outbox_late_count, and the legacy form, which is
--- outbox_consume on the table outbox_consumed. Functions named outbox_consumer_* are internal.
+-- Public: outbox_deduplicate, outbox_admitted and outbox_late_count. Functions named outbox_consumer_*
+-- are internal. The table outbox_consumed has the marks of the legacy form, which earlier releases had.
 -- Lock order for one aggregate: legacy mark, mark with source '', mark of the source, late entries.
 
 -- One at a time: what two create at once is an error for one of them.
@@ -478,57 +478,25 @@ $$;
 COMMENT ON FUNCTION outbox_late_count IS 'Late and unknown messages that are neither applied nor '
     'dismissed. Alert if it is not 0';
 
-CREATE OR REPLACE FUNCTION outbox_consume(aggregate_id text, id bigint) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER AS $$
-#variable_conflict use_variable
-DECLARE
-    raised record;
-BEGIN
-    IF outbox_consume.aggregate_id IS NULL THEN
-        RAISE EXCEPTION 'aggregate_id is null: ask SQS for the system attribute MessageGroupId of each message, and give that'
-            USING ERRCODE = 'null_value_not_allowed';
-    END IF;
-    IF outbox_consume.id IS NULL THEN
-        RAISE EXCEPTION 'id is null: ask SQS for the message attribute outbox-id of each message, and give that'
-            USING ERRCODE = 'null_value_not_allowed';
-    END IF;
-    raised := outbox_consumer_raise_legacy(aggregate_id, id);
-    IF raised.is_raised THEN
-        PERFORM outbox_consumer_record(raised.legacy, id);
-    ELSIF NOT EXISTS (
-        -- Late only if the record proves that neither form has applied it.
-        SELECT FROM outbox_consumer_marks AS m
-        WHERE m.aggregate_id = aggregate_id
-          AND (m.consumer = '' OR m.consumer IN (
-               SELECT a.consumer FROM outbox_consumer_assignments AS a WHERE a.has_marks))
-          AND outbox_consumer_lookup(m, id) IN ('duplicate', 'unknown'))
-    THEN
-        PERFORM outbox_consumer_report(raised.legacy, '', id, 'overtaken', NULL);
-    ELSIF outbox_consumer_lookup(raised.legacy, id) IN ('new', 'late')
-        AND (SELECT count(*) > 1 FROM outbox_consumer_assignments AS a WHERE a.has_marks)
-    THEN
-        -- The new form has applied this id, but perhaps for another consumer or source.
-        PERFORM outbox_consumer_report(raised.legacy, '', id, 'same_id', NULL);
-    END IF;
-    RETURN raised.is_raised;
-END
-$$;
-
-COMMENT ON FUNCTION outbox_consume IS 'Legacy form of outbox_deduplicate, for one consumer of one '
-    'outbox: true if the id is the highest of its aggregate so far';
-
 DO $$
 DECLARE
     here   oid := (SELECT oid FROM pg_namespace WHERE nspname = current_schema());
-    -- An existing outbox_consume keeps its owner, and runs as that role whoever migrates.
-    owner  regrole := (SELECT proowner FROM pg_proc
-                       WHERE oid = 'outbox_consume(text, bigint)'::regprocedure);
+    legacy regprocedure := to_regprocedure(format('%I.outbox_consume(text, bigint)', current_schema()));
+    -- What is installed keeps its owner, and runs as that role whoever migrates.
+    owner  regrole := (SELECT proowner FROM pg_proc WHERE oid = coalesce(legacy::oid, 'outbox_deduplicate'::regproc::oid));
     object record;
 BEGIN
+    -- The legacy form drops late messages. Its callers can switch only once its marks are assigned.
+    IF legacy IS NOT NULL
+        AND (EXISTS (SELECT FROM outbox_consumer_assignments) OR NOT EXISTS (SELECT FROM outbox_consumed))
+    THEN
+        EXECUTE format('DROP FUNCTION %s', legacy);
+    END IF;
+
     FOR object IN
         SELECT oid::regprocedure AS name, prosecdef FROM pg_proc
         WHERE pronamespace = here AND proname IN (
-            'outbox_deduplicate', 'outbox_admitted', 'outbox_late_count', 'outbox_consume',
+            'outbox_deduplicate', 'outbox_admitted', 'outbox_late_count',
             'outbox_consumer_lookup', 'outbox_consumer_lookup_legacy', 'outbox_consumer_record',
             'outbox_consumer_lookup_redriven', 'outbox_consumer_raise_legacy',
             'outbox_consumer_report', 'outbox_consumer_advance_ids')

@@ -106,11 +106,11 @@ impl Publisher for Chaos {
                 // accepted, and the reply is lost in one way or another
                 0 => {
                     self.accept(destination, message).await;
-                    outcomes.push(Outcome::Backoff { error });
+                    outcomes.push(Outcome::Backoff { error: error.into() });
                 }
                 1 => {
                     self.accept(destination, message).await;
-                    outcomes.push(Outcome::TimedOut { error });
+                    outcomes.push(Outcome::TimedOut { error: error.into() });
                 }
                 2 => {
                     self.accept(destination, message).await;
@@ -124,11 +124,11 @@ impl Publisher for Chaos {
                     self.accept(destination, message).await;
                     outcomes.extend([Outcome::published(), Outcome::published()]);
                 }
-                5 => outcomes.push(Outcome::Unclassified { error }),
-                6 => outcomes.push(Outcome::Unavailable { trouble: Trouble::Network, error }),
-                7 => outcomes.push(Outcome::Defer { delay: Duration::from_millis(5), reason: error }),
+                5 => outcomes.push(Outcome::Unclassified { error: error.into() }),
+                6 => outcomes.push(Outcome::Unavailable { trouble: Trouble::Network, error: error.into() }),
+                7 => outcomes.push(Outcome::Defer { delay: Duration::from_millis(5), reason: error.into() }),
                 8 => {}
-                _ => outcomes.push(Outcome::Backoff { error }),
+                _ => outcomes.push(Outcome::Backoff { error: error.into() }),
             }
         }
         outcomes

@@ -37,10 +37,9 @@ fn transcript(database: &Database, lines: &[&str]) -> String {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
-async fn both_functions_warn_of_a_late_message() {
+async fn the_function_warns_of_a_late_message() {
     let database = migrated().await;
-    let legacy = "SELECT outbox_consume('order-7', id) FROM unnest(ARRAY[1, 3, 1, 2]) AS id";
-    insta::assert_snapshot!("warnings", psql(&database, LATE) + &psql(&database, legacy));
+    insta::assert_snapshot!("warnings", psql(&database, LATE));
 }
 
 #[tokio::test]
@@ -129,4 +128,18 @@ async fn erase_names_the_spelling_that_has_messages() {
     psql(&database, LATE);
     let ran = Outbox::on(&database).run(&["consumer", "erase", "--aggregate=order-42 ", "--reason=x", "--yes"]);
     assert!(ran.code == 1 && ran.stderr.contains(r#"if you mean "order-42""#), "{ran}");
+}
+
+#[tokio::test]
+async fn a_migration_fails_while_the_legacy_function_has_unassigned_marks() {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    let released = concat!(include_str!("../store/consumer/released/schema.sql"), "SELECT outbox_consume('a', 1);");
+    sqlx::raw_sql(released).execute(database.store().await.pool()).await.unwrap();
+    let run = |args: &[&str]| Outbox::on(&database).run(args);
+
+    let refused = run(&["migrate", "--consumer"]);
+    assert!(refused.code == 1 && refused.stderr.contains("outbox consumer assign"), "{refused}");
+
+    assert_eq!(run(&["consumer", "assign", "billing", "--source=shop", "--reason=upgrade"]).code, 0);
+    assert_eq!(run(&["migrate", "--consumer"]).code, 0);
 }

@@ -10,8 +10,7 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 /// Each function that PUBLIC may execute after `migrate --roles`, and arguments for it.
 ///
 /// These need a privilege of their caller, or check one.
-const REFUSING: [(&str, &str); 12] = [
-    ("outbox_dispatcher_without_debts", "'inbox:a'"),
+const REFUSING: [(&str, &str); 11] = [
     ("outbox_enqueue_bytes", "'order', 'a', 'e', 'x'"),
     ("outbox_enqueue_text", "'order', 'a', 'e', '1'"),
     ("outbox_held_routes", r#"'{"order": "inbox:a"}'"#),
@@ -27,10 +26,9 @@ const REFUSING: [(&str, &str); 12] = [
 
 /// These change nothing. They calculate with their arguments and the catalog, or return the source's name,
 /// whether the database is paused, or whether the inbox takes an event type.
-const HARMLESS: [&str; 14] = [
+const HARMLESS: [&str; 13] = [
     "outbox_audited_source",
     "outbox_check_row",
-    "outbox_check_transaction",
     "outbox_discarded_among",
     "outbox_due_at",
     "outbox_excess",

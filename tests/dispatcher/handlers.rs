@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ordered_outbox::config::{Backoff, Patience};
+use ordered_outbox::internals::Origin;
 use ordered_outbox::publisher::{Destination, Limits};
 use ordered_outbox::{Dispatcher, DispatcherConfig, Message, Outcome, Publisher, Store, Summary, Trouble};
 use sqlx::AssertSqlSafe;
@@ -114,7 +115,15 @@ impl Publisher for Script {
         if status == 200 && !success_latency.is_zero() {
             tokio::time::sleep(success_latency).await;
         }
-        let error = format!("HTTP {status}; response: secret");
+        let origin = match status {
+            REFUSED => Origin::Unknown,
+            INVALID => Origin::InvalidPayload,
+            408 | 504 | 524 => Origin::GatewayTimeout,
+            502 => Origin::Gateway,
+            503 => Origin::Pause,
+            _ => Origin::Handler,
+        };
+        let error = origin.error(format!("HTTP {status}; response: secret"));
         vec![match status {
             HANG => std::future::pending().await,
             REFUSED => Outcome::Unavailable { trouble: Trouble::Network, error },
@@ -123,11 +132,12 @@ impl Publisher for Script {
             403 => Outcome::Unavailable { trouble: Trouble::Access, error },
             404 => Outcome::Unavailable { trouble: Trouble::Queue, error },
             409 => Outcome::Defer { delay: 10 * MS, reason: error },
-            INVALID => Outcome::Defer { delay: 1_000 * MS, reason: format!("InvalidPayload: {error}") },
+            INVALID => {
+                Outcome::Defer { delay: 1_000 * MS, reason: error.with_text(format!("InvalidPayload: {error}")) }
+            }
             422 => Outcome::Permanent { error },
             429 => Outcome::Unavailable { trouble: Trouble::Throttled, error },
-            502 => Outcome::Unavailable { trouble: Trouble::Internal, error },
-            503 => Outcome::Unavailable { trouble: Trouble::Internal, error: error.replace(';', " with Retry-After;") },
+            502 | 503 => Outcome::Unavailable { trouble: Trouble::Internal, error },
             _ => Outcome::Backoff { error },
         }]
     }

@@ -573,7 +573,7 @@ async fn a_huge_error_with_nul_bytes_is_stored() {
     let store = database.store().await;
     let id = seed(&store, &[("a", "e")]).await[0];
     let publisher = RecordingPublisher::new();
-    publisher.script(id, [Outcome::Permanent { error: "\0é".repeat(700_000) }]);
+    publisher.script(id, [Outcome::Permanent { error: "\0é".repeat(700_000).into() }]);
     drain(&store, publisher, config()).await;
     let row = store.show(id).await.unwrap().unwrap();
     assert_eq!((row.status.as_str(), row.last_error), ("dead", Some("é".repeat(500))));

@@ -315,13 +315,6 @@ async fn a_reworded_error_keeps_its_kind() {
 }
 
 #[tokio::test]
-async fn a_gate_of_a_released_schema_keeps_its_kind() {
-    let (inbox, _) = gated_as("LateArrival").await;
-    inbox.sql("UPDATE outbox SET error_code = NULL").await;
-    assert_eq!(kind_of_first_gate(&inbox), "LateArrival");
-}
-
-#[tokio::test]
 async fn a_late_placeholder_has_both_kinds() {
     let inbox = after_another(ours("a", 2), oversized(ours("a", 1))).await;
     assert_has(&inbox.run("retry shop/1"), "it needs `outbox --schema=ledger replace`");

@@ -9,13 +9,13 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use ordered_outbox::Store;
-use ordered_outbox::service::{Event, EventType, HandlerError, Service, Tx};
+use ordered_outbox::service::{Event, EventType, HandlerError, Service};
 use serde_json::Value;
-use sqlx::{Connection as _, Executor as _, PgConnection, PgPool};
+use sqlx::{Connection as _, Executor as _, PgConnection, PgPool, PgTransaction};
 use tempfile::TempDir;
 use test_support::handler::{Handler, Reply};
 use test_support::program::{Outbox, Ran};
-use test_support::{Database, Postgres, eventually, migrate_to, server};
+use test_support::{Database, Postgres, WithFunction as _, eventually, migrate_to, server};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
@@ -385,7 +385,7 @@ async fn it_refuses_the_outbox_of_a_stopped_service_before_it_changes_anything()
 async fn it_refuses_to_print_an_inbox_that_a_service_has_handled_since() {
     const PAID: EventType<Value> = EventType::new("order", "Paid");
 
-    async fn book(_: Event<Value>, _: &mut Tx<'_>) -> Result<(), HandlerError> {
+    async fn book(_: Event<Value>, _: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
         Ok(())
     }
 
@@ -497,12 +497,12 @@ async fn an_application_handles_its_messages_without_its_queue() {
     const PAID: EventType<Value> = EventType::new("order", "Paid");
     const BILLED: EventType<Value> = EventType::new("invoice", "Billed");
 
-    async fn bill(event: Event<Value>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
-        tx.enqueue(BILLED.message(event.aggregate_id, &event.payload)?).await?;
+    async fn bill(event: Event<Value>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
+        ordered_outbox::service::Outbox::new().enqueue(tx, BILLED.message(event.aggregate_id, &event.payload)?).await?;
         Ok(())
     }
 
-    async fn reject(_: Event<Value>, _: &mut Tx<'_>) -> Result<(), HandlerError> {
+    async fn reject(_: Event<Value>, _: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
         Err(HandlerError::permanent("closed account"))
     }
 

@@ -10,10 +10,6 @@ const BREAK: &str = "ALTER TABLE outbox ADD CONSTRAINT broken CHECK (false) NOT 
 const REPAIR: &str = "ALTER TABLE outbox DROP CONSTRAINT broken";
 const UNHOLD: &str = "unhold --destination=inbox:ledger@bank";
 
-/// What a dispatcher of 0.5.0 writes when it leases the route.
-const OLD_LEASE: &str = r#"INSERT INTO outbox_destination (kind, name, reported_by, routes, routes_until)
-    VALUES ('dispatcher', 'old', 'old-1', '{"order": "inbox:ledger+inbox:ledger@bank"}', now() + interval '1 hour')"#;
-
 #[tokio::test]
 async fn an_inbox_that_fails_delays_no_other_and_catches_up() {
     let shop = Shop::new().await;
@@ -200,34 +196,6 @@ async fn an_owed_message_keeps_the_source_that_it_was_sent_under() {
     seed(&shop.outbox, &[("a", "Sent")]).await;
     shop.ok(&format!("{BOTH} --source=second"));
     assert_eq!(shop.far.each("headers ->> 'outbox:source'").await, ["first", "first", "second"]);
-}
-
-#[tokio::test]
-async fn a_released_dispatcher_gets_no_lease_while_an_inbox_is_behind() {
-    let shop = Shop::with_debts().await;
-    let refusal = sqlx::query(OLD_LEASE).execute(shop.outbox.pool()).await.unwrap_err().to_string();
-    assert!(refusal.contains("inbox:ledger@bank is owed messages, which this version would overtake"), "{refusal}");
-    shop.ok(UNHOLD);
-    shop.ok(BOTH);
-    assert_eq!(execute(&shop.outbox, OLD_LEASE).await, 1);
-}
-
-#[tokio::test]
-async fn nothing_is_owed_beside_a_released_dispatcher() {
-    let shop = Shop::new().await;
-    execute(&shop.outbox, OLD_LEASE).await;
-    shop.far.sql(BREAK).await;
-    let _running = shop.start(BOTH);
-    shop.until("SELECT FROM outbox WHERE lease_version > 1 AND last_error LIKE '%upgrade that dispatcher%'").await;
-    assert_eq!(execute(&shop.outbox, "SELECT FROM outbox_debt").await, 0);
-}
-
-#[tokio::test]
-async fn a_hold_stops_the_whole_route_beside_a_released_dispatcher() {
-    let shop = Shop::new().await;
-    execute(&shop.outbox, OLD_LEASE).await;
-    shop.ok("hold --destination=inbox:ledger@bank --in-advance --reason=test");
-    assert_has(&shop.ok(BOTH), "claimed 0");
 }
 
 #[tokio::test]

@@ -72,7 +72,7 @@ async fn a_refused_gate_is_applied_again_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_programs_retry_drops_no_refused_message() {
+async fn a_retry_in_sql_drops_no_refused_message() {
     let ledger = ledger().await;
     ledger.script(1, Act::RecordAndFail(422));
     ledger.receive("a", &[1]).await;
@@ -125,19 +125,4 @@ async fn messages_from_before_the_first_record_are_skipped_in_bulk() {
     assert_eq!(inbox.run("skip --unapplied --reason=old --yes").code, 2);
     assert_has(&inbox.ok("skip --unapplied --older-than=1h --reason=old --yes"), "skipped: 2 messages (101, 102)");
     assert_eq!(inbox.run("verify --json").json()["not_applied"]["total"], 1);
-}
-
-/// A dispatcher of 0.3.0 notes no refusal.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_older_dispatchers_refused_gate_is_noted() {
-    let ledger = ledger().await;
-    let inbox = &ledger.inbox;
-    inbox.ok("hold a --in-advance --reason=x");
-    ledger.receive("a", &[1]).await;
-    inbox.apply("in-101").await.unwrap();
-    inbox.sql("UPDATE outbox SET status = 'dead', last_error = 'HTTP 422; response: no account'").await;
-    assert_eq!(ledger.contradictions(), [(101, "refused".into())]);
-    eventually("it is noted", || async { inbox.each("(SELECT kind FROM outbox_response)").await == ["refusal"] }).await;
-    internals::resolve_one(&inbox.store, 101, Answer::Retry).await.unwrap();
-    assert_has(&inbox.apply("in-101-r1").await.unwrap_err(), "its effect may be missing");
 }

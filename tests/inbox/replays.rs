@@ -260,7 +260,9 @@ async fn resend_again_makes_new_messages() {
 async fn apply_again_makes_new_messages() {
     let (billing, ledger) = (Service::new("billing").await, Service::new("ledger").await);
     billing.handle_orders(&[7], INVOICE).await;
-    let refused = "UPDATE outbox SET status = 'dead', done_at = NULL, last_error = 'HTTP 422; response: no'";
+    let refused = "UPDATE outbox SET status = 'dead', done_at = NULL, last_error = 'HTTP 422';
+                   INSERT INTO outbox_response (message_id, kind, lease_version)
+                   SELECT message_id, 'refusal', lease_version FROM outbox_applied";
     billing.inbox.sql(refused).await;
     billing.inbox.ok("retry 101 --apply-again --reason=x");
     billing.handle(INVOICE).await;

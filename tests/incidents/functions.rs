@@ -3,10 +3,11 @@
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use ordered_outbox::service::{self, Event, EventType, HandlerError, Tx};
+use ordered_outbox::service::{self, Event, EventType, HandlerError};
 use serde_json::Value;
-use sqlx::{AssertSqlSafe, Executor as _};
+use sqlx::{AssertSqlSafe, Executor as _, PgTransaction};
 use tempfile::NamedTempFile;
+use test_support::WithFunction as _;
 
 use crate::application;
 use crate::chain::count;
@@ -36,7 +37,7 @@ async fn process() {
     match application::run(service, pool).await {}
 }
 
-async fn apply(event: Event<Value>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn apply(event: Event<Value>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     application::enter_tenant(tx, &format!("tenant-{}", event.payload)).await?;
     let effect = std::env::var("HANDLER_EFFECT")?;
     sqlx::query(AssertSqlSafe(effect)).bind(&event.payload).execute(&mut **tx).await?;

@@ -11,10 +11,11 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
-use ordered_outbox::service::{self, EventType, HandlerError, Tx};
+use ordered_outbox::service::{self, EventType, HandlerError};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use sqlx::{AssertSqlSafe, PgConnection, PgExecutor, PgPool};
+use sqlx::{AssertSqlSafe, PgConnection, PgExecutor, PgPool, PgTransaction};
+use test_support::WithFunction as _;
 use test_support::eventually_within;
 use test_support::server::Server;
 use tokio::process::Command;
@@ -61,7 +62,7 @@ async fn apply(entry: Entry, tx: &mut PgConnection) -> sqlx::Result<()> {
     }
 }
 
-async fn function(tap: &Remote, entry: Entry, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn function(tap: &Remote, entry: Entry, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     replica::begin(tap, entry, tx).await?;
     Ok(apply(entry, tx).await?)
 }
@@ -69,7 +70,9 @@ async fn function(tap: &Remote, entry: Entry, tx: &mut Tx<'_>) -> Result<(), Han
 /// Runs a Rust service with a function for each of these aggregate types.
 async fn run_service(name: &str, types: &[&'static str], add_routes: fn(service::Service) -> service::Service) {
     replica::run(name, |mut service, tap| {
-        let call = async move |event: service::Event<Entry>, tx: &mut Tx<'_>| function(&tap, event.payload, tx).await;
+        let call = async move |event: service::Event<Entry>, tx: &mut PgTransaction<'_>| {
+            function(&tap, event.payload, tx).await
+        };
         for aggregate_type in types {
             service = service.on(EventType::new(aggregate_type, "Created"), call.clone());
         }

@@ -5,9 +5,10 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use ordered_outbox::service::{Event, HandlerError, Outbox, Tx};
+use ordered_outbox::service::{Event, HandlerError, Outbox};
 use serde::{Deserialize, Serialize};
-use sqlx::{Executor as _, PgConnection};
+use sqlx::{Executor as _, PgConnection, PgTransaction};
+use test_support::WithFunction as _;
 use test_support::link::{Link, State};
 use test_support::server::Server;
 use tokio::time::{Instant, sleep};
@@ -39,8 +40,9 @@ async fn sender() {
 async fn consumer() {
     replica::run("billing", |service, tap| {
         let service = service.functions(Payments::functions(tap.clone()));
-        let service =
-            service.on(BOOKED, async move |event: Event<Entry>, tx: &mut Tx<'_>| book(&tap, event.payload, tx).await);
+        let service = service.on(BOOKED, async move |event: Event<Entry>, tx: &mut PgTransaction<'_>| {
+            book(&tap, event.payload, tx).await
+        });
         match std::env::var("LEDGER_QUEUE_URL") {
             Ok(queue) => service.inbox_schema("billing").receive_from(queue),
             Err(_) => service.outbox(Outbox::in_schema("billing")).handle_own("account"),

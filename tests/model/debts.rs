@@ -2,8 +2,8 @@
 //!
 //! An inbox that misses a message is owed it, and catches up beside the live requests.
 //!
-//! Small scenarios add crashes, takeovers, a second payer, a restore, a new consumer, route changes, a
-//! released dispatcher, and a failover of the outbox to any earlier state, also together with an inbox.
+//! Small scenarios add crashes, takeovers, a second payer, a restore, a new consumer, route changes,
+//! and a failover of the outbox to any earlier state, also together with an inbox.
 
 mod catch_up;
 mod live;
@@ -16,7 +16,7 @@ mod system;
 use rule::Rule;
 use scenario::{
     CRASH, FAILOVER, LANE, LEAVE_AND_RETURN, LONE_INBOX, NEW_CONSUMER, RESTORE, SHARED_FAILOVER, STALE_ROUTE, Scenario,
-    TAKEOVER, TWO_PAYERS, UNDECLARED, UPGRADE,
+    TAKEOVER, TWO_PAYERS, UNDECLARED,
 };
 use state::{MAIL, PAYMENTS, Restore, State};
 use system::{Step, System};
@@ -157,12 +157,6 @@ fn an_undeclared_inbox_gets_what_is_sent_while_it_is_recorded() {
     assert_promises(UNDECLARED);
 }
 
-// P12
-#[test]
-fn a_released_dispatcher_passes_no_debt() {
-    assert_promises(UPGRADE);
-}
-
 #[test]
 fn each_rule_of_a_live_request_is_needed() {
     assert_needed(&[
@@ -208,8 +202,6 @@ fn each_rule_of_a_route_lease_is_needed() {
         (Rule::JoiningOwesClaims, UNDECLARED, Promise::NothingLost),
         (Rule::LeavingMarksBehind, LEAVE_AND_RETURN, Promise::InOrder),
         (Rule::LeavingKeepsUnlisted, NEW_CONSUMER, Promise::NothingLost),
-        (Rule::RefusesReleasedLease, UPGRADE, Promise::InOrder),
-        (Rule::ReleasedLeaseRefusesDebts, UPGRADE, Promise::InOrder),
     ]);
 }
 

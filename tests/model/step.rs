@@ -64,7 +64,7 @@ impl Step {
             Self::Reap { .. } => &["reap"],
             Self::ReleaseExpired { .. } => &["release_expired"],
             Self::ReleaseLost { .. } => &["release_lost"],
-            Self::Retry { .. } => &["retry", "replace"],
+            Self::Retry { .. } => &["retry"],
             Self::Skip { .. } => &["skip"],
             _ => &[],
         }

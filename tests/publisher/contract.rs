@@ -27,6 +27,7 @@ pub(crate) fn claimed(id: MessageId, aggregate_id: &str, payload: &str) -> Messa
         first_tried: None,
         created_at: chrono::DateTime::UNIX_EPOCH,
         age: Duration::ZERO,
+        ..Message::default()
     }
 }
 

@@ -42,14 +42,7 @@ fn bodies(request: &Request) -> Vec<&str> {
 }
 
 fn error(outcome: &Outcome) -> &str {
-    match outcome {
-        Outcome::Backoff { error }
-        | Outcome::Permanent { error }
-        | Outcome::Unavailable { error, .. }
-        | Outcome::TimedOut { error }
-        | Outcome::Unclassified { error } => error,
-        Outcome::Published { .. } | Outcome::Defer { .. } | Outcome::Untried => panic!("not a failure: {outcome:?}"),
-    }
+    outcome.error().unwrap_or_else(|| panic!("not a failure: {outcome:?}"))
 }
 
 #[tokio::test]

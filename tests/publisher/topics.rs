@@ -95,7 +95,7 @@ async fn of_a_request_that_fails_in_part_each_message_has_its_own_outcome() {
     let expected = ["published", "permanent", "unavailable", "unavailable", "backoff", "backoff"];
     assert_eq!(classes(&outcomes), expected);
     let Outcome::Permanent { error } = &outcomes[1] else { panic!("{outcomes:?}") };
-    assert_eq!(error, "SnsRejected: InvalidParameter: scripted");
+    assert_eq!(&**error, "SnsRejected: InvalidParameter: scripted");
 }
 
 // P7
@@ -165,7 +165,7 @@ async fn a_message_with_more_than_ten_attributes_is_dead_with_the_reason() {
     let Outcome::Permanent { error } = &outcomes[0] else { panic!("{outcomes:?}") };
     let expected = "PreflightRejected: 8 headers: SQS has room for 6, or 7 in an unordered message, beside the outbox's own attributes; \
                     move the others into the payload";
-    assert_eq!(error, expected);
+    assert_eq!(&**error, expected);
     assert_eq!(topic.receive(1).await[0].attributes.len(), 10);
 }
 

@@ -29,6 +29,7 @@ fn message() -> Message {
         first_tried: None,
         created_at: chrono::DateTime::UNIX_EPOCH,
         age: Duration::ZERO,
+        ..Message::default()
     }
 }
 

@@ -61,17 +61,9 @@ async fn one_of_several_consumers_must_be_named() {
 async fn a_table_of_legacy_marks_proves_only_the_last_id() {
     let pair = Pair::on(Postgres::Latest).await;
     pair.send("a", 1..=4).await;
-    sql(&pair.consumer, include_str!("../../src/without_inbox/table.sql")).await;
+    sql(&pair.consumer, include_str!("../store/consumer/released/table.sql")).await;
     sql(&pair.consumer, "INSERT INTO outbox_consumed VALUES ('a', 3), ('b', 5)").await;
     assert_eq!(pair.expect("", &["missing a [4]", "unknown b [5]"])["not_compared"], json!({"legacy_mark": 2}));
-}
-
-#[tokio::test]
-async fn the_legacy_function_records_gaps() {
-    let pair = Pair::marks().await;
-    pair.send("a", 1..=3).await;
-    sql(&pair.consumer, "SELECT outbox_consume('a', id) FROM unnest('{1,4,3}'::bigint[]) AS id").await;
-    pair.expect("", &["missing a [2] overtaken", "late a [3]", "unknown a [4]"]);
 }
 
 #[tokio::test]

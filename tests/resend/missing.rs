@@ -71,7 +71,9 @@ async fn an_outage_spends_no_attempts() {
 #[tokio::test]
 async fn a_failed_message_stops_only_its_aggregate() {
     let error = || "rejected".to_owned();
-    for outcomes in [vec![Outcome::Permanent { error: error() }], vec![Outcome::Backoff { error: error() }; 5]] {
+    for outcomes in
+        [vec![Outcome::Permanent { error: error().into() }], vec![Outcome::Backoff { error: error().into() }; 5]]
+    {
         let (shop, publisher) = (Shop::sent("a a b b").await, RecordingPublisher::new());
         publisher.script(1, outcomes);
         let report = shop.publish(shop.start(to("q")).await, &publisher).await;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use ordered_outbox::handler::{Event, Handler, HandlerError};
+use ordered_outbox::internals;
 use ordered_outbox::publisher::Destination;
-use ordered_outbox::{Publisher as _, internals};
 use sqlx::{Connection as _, Executor as _, PgConnection};
 use test_support::{request, seed};
 
@@ -34,8 +34,8 @@ async fn requests(app: &App, event_types: &[&str]) -> Vec<Vec<&'static str>> {
     let handler = Handler::new(app.pool.clone(), &store, Duration::from_secs(10), act).await.unwrap().batching(true);
     let mut requests: Vec<Vec<_>> = Vec::new();
     while !messages.is_empty() && requests.concat().iter().all(|class| *class == "published") {
-        let results = handler.publish_with_replies(&Destination::new("handler"), &messages).await;
-        let tried: Vec<_> = results.iter().map(|(outcome, _)| outcome.class()).filter(|it| *it != "untried").collect();
+        let results = handler.publish(&Destination::new("handler"), &messages).await;
+        let tried: Vec<_> = results.iter().map(ordered_outbox::Outcome::class).filter(|it| *it != "untried").collect();
         messages.drain(..tried.len());
         requests.push(tried);
     }

@@ -8,12 +8,13 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ordered_outbox::service::{Event, EventType, Functions, HandlerError, Service, Tx};
+use ordered_outbox::service::{Event, EventType, Functions, HandlerError, Service};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use sqlx::PgTransaction;
 use sqlx::postgres::PgPoolOptions;
 use tempfile::TempDir;
+use test_support::WithFunction as _;
 use test_support::eventually;
 use test_support::running::ask;
 use tokio::signal::unix::{SignalKind, signal};
@@ -74,7 +75,7 @@ async fn work((): &(), event: &Event<String>) -> Result<(), HandlerError> {
     Ok(())
 }
 
-async fn handle(event: Event<String>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn handle(event: Event<String>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     work(&(), &event).await?;
     book(event, tx).await
 }
@@ -171,7 +172,8 @@ impl Supervisor {
 
         let pid = self.child.borrow().as_ref().unwrap().id().to_string();
         assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
-        let is_marked = || async { self.each(OWN, "bad", "lease_owner ~ '#stopping'").await == ["t"] };
+        let is_marked =
+            || async { self.each(OWN, "bad", "stopping_in_lease IS NOT DISTINCT FROM lease_version").await == ["t"] };
         eventually("the shutdown has begun", is_marked).await;
         self.kill();
     }
@@ -525,7 +527,8 @@ async fn a_result_clears_the_count() {
 async fn a_call_that_outlasts_six_shutdowns_neither_runs_alone_nor_becomes_a_gate() {
     let supervisor = Supervisor::new().await;
     supervisor.enqueue(OWN, "bad", "long").await;
-    let leased = "status = 'processing', lease_owner = 'gone#stopping', lease_until = now() + interval '1 hour'";
+    let leased = "status = 'processing', lease_owner = 'gone', stopping_in_lease = lease_version,
+                  lease_until = now() + interval '1 hour'";
     supervisor.app.sql(&format!("UPDATE outbox SET {leased}")).await;
 
     for _ in 0..6 {

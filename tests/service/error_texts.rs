@@ -1,11 +1,13 @@
 //! What every reader learns of a function's error, and what only those learn who may read payloads.
 
-use ordered_outbox::service::{Event, HandlerError, Service, Tx};
+use ordered_outbox::service::{Event, HandlerError, Service};
+use sqlx::PgTransaction;
+use test_support::WithFunction as _;
 use test_support::eventually;
 
 use crate::fixture::{App, STEP, assert_has, start};
 
-async fn fail(event: Event<String>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn fail(event: Event<String>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     let statement = match event.payload.as_str() {
         "constraint" => "INSERT INTO entries (value) VALUES ($1)",
         "url" => return Err("error sending request for url (https://ann:s3cret@pay.test/v1?apikey=s3cret)".into()),

@@ -7,11 +7,11 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use ordered_outbox::handler::{self, Handler};
 use ordered_outbox::publisher::Destination;
-use ordered_outbox::service::{Event, FailureKind, Functions, HandlerError, Service, Tx};
+use ordered_outbox::service::{Event, FailureKind, Functions, HandlerError, Service};
 use ordered_outbox::{DispatcherConfig, Outcome, Publisher as _, internals};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection, PgTransaction};
-use test_support::{eventually, request, seed};
+use test_support::{WithFunction as _, eventually, request, seed};
 use tokio::sync::Barrier;
 
 use crate::fixture::{App, BILLED, STEP, assert_has, book, message, start, without_timeouts};
@@ -100,7 +100,7 @@ async fn events_that_defer_for_another_database_spend_no_attempts_beside_healthy
     let app = App::new().await;
     let calls = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&calls);
-    let look_up = async move |_: Event<String>, tx: &mut Tx<'_>| {
+    let look_up = async move |_: Event<String>, tx: &mut PgTransaction<'_>| {
         counter.fetch_add(1, SeqCst);
         fail("second database", tx).await.map_err(|error| HandlerError::deferred(error, Duration::ZERO))
     };
@@ -132,7 +132,7 @@ async fn assert_second_connections_lower_the_limit(acquire_timeout: Duration, ca
     let options = PgPoolOptions::new().max_connections(INITIAL_LIMIT as u32).acquire_timeout(acquire_timeout);
     let pool = options.connect(app.database.url()).await.unwrap();
     let (same_pool, all_called) = (pool.clone(), Arc::new(Barrier::new(INITIAL_LIMIT)));
-    let function = async move |_: Event<String>, _: &mut Tx<'_>| {
+    let function = async move |_: Event<String>, _: &mut PgTransaction<'_>| {
         all_called.wait().await;
         same_pool.acquire().await?;
         std::future::pending().await
@@ -164,7 +164,7 @@ async fn errors_that_take_long_leave_the_limit_alone() {
     let app = App::new().await;
     let all_called = Arc::new(Barrier::new(INITIAL_LIMIT));
     let calls = Arc::new(AtomicUsize::new(0));
-    let function = async move |_: Event<String>, _: &mut Tx<'_>| {
+    let function = async move |_: Event<String>, _: &mut PgTransaction<'_>| {
         // The retries pass.
         if calls.fetch_add(1, SeqCst) >= INITIAL_LIMIT {
             return Ok(());
@@ -347,7 +347,7 @@ async fn a_timeout_is_retried_if_the_function_has_written_nothing() {
 #[tokio::test]
 async fn a_savepoint_that_is_rolled_back_ends_no_transaction() {
     let app = App::new().await;
-    let function = async |event: Event<String>, tx: &mut Tx<'_>| {
+    let function = async |event: Event<String>, tx: &mut PgTransaction<'_>| {
         tx.begin().await?.rollback().await?;
         book(event, tx).await
     };

@@ -3,7 +3,9 @@
 use std::future::pending;
 use std::time::Duration;
 
-use ordered_outbox::service::{ErrorKind, Event, Outbox, Service, Tx};
+use ordered_outbox::service::{ErrorKind, Event, Outbox, Service};
+use sqlx::PgTransaction;
+use test_support::WithFunction as _;
 use test_support::eventually;
 use test_support::program::{self, TempFile};
 use test_support::queue::Queue;
@@ -69,8 +71,11 @@ async fn each_part_has_the_files_settings_unless_the_builder_changes_them() {
     let owners = "SELECT reported_by FROM (SELECT 1 AS part, * FROM outbox_destination
                   UNION ALL SELECT 2, * FROM ledger.outbox_destination) AS lease WHERE kind = 'dispatcher' ORDER BY part";
 
-    for (owner, expected) in [(None, ["of-file", "of-inbox"]), (Some("of-builder"), ["of-builder"; 2])] {
-        let service = shop(&app).config_text(&file).unwrap().configure(|config| {
+    // `outbox` is also the default.
+    for (owner, expected) in
+        [(None, ["of-file", "of-inbox"]), (Some("of-builder"), ["of-builder"; 2]), (Some("outbox"), ["outbox"; 2])]
+    {
+        let service = shop(&app).config_text(&file).unwrap().configure(move |config| {
             config.owner = owner.map_or(config.owner.clone(), str::to_owned);
         });
         let running = start(service).await;
@@ -333,9 +338,12 @@ async fn two_services_on_one_inbox_can_be_separated_and_then_have_applied_each_e
         assert_eq!(ran.code, 0, "{command}: {ran}");
     };
     let service = |name: &'static str| {
-        Service::new(name, consumer.pool.clone()).on(STEP, async move |event: Event<String>, tx: &mut Tx<'_>| {
-            book(event.map(|payload| format!("{name} {payload}")), tx).await
-        })
+        Service::new(name, consumer.pool.clone()).on(
+            STEP,
+            async move |event: Event<String>, tx: &mut PgTransaction<'_>| {
+                book(event.map(|payload| format!("{name} {payload}")), tx).await
+            },
+        )
     };
 
     // The inbox has adopted both in its upgrade.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use ordered_outbox::service::{Error, ErrorKind, Event, EventType, HandlerError, Outbox, Service, Tx};
+use ordered_outbox::service::{Error, ErrorKind, Event, EventType, HandlerError, Outbox, Service};
 use ordered_outbox::store::Login;
 use ordered_outbox::{DispatcherConfig, NewMessage, Store};
-use sqlx::{AssertSqlSafe, Executor as _, PgPool};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool, PgTransaction};
 use test_support::program::{self, Ran};
-use test_support::{Database, Postgres, eventually};
+use test_support::{Database, Postgres, WithFunction as _, eventually};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -17,12 +17,12 @@ pub(crate) const STEP: EventType<String> = EventType::new("order", "Step");
 pub(crate) const BILLED: EventType<String> = EventType::new("invoice", "Billed");
 
 /// Books the payload, and then does what it says.
-pub(crate) async fn book(event: Event<String>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+pub(crate) async fn book(event: Event<String>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     sqlx::query("INSERT INTO entries (value) VALUES ($1)").bind(&event.payload).execute(&mut **tx).await?;
     match event.payload.as_str() {
         "reject" => return Err(HandlerError::permanent("closed account")),
         "commit" => _ = tx.execute("COMMIT").await?,
-        "continue" => _ = tx.enqueue(STEP.message(event.aggregate_id, &"next".to_owned())?).await?,
+        "continue" => _ = Outbox::new().enqueue(tx, STEP.message(event.aggregate_id, &"next".to_owned())?).await?,
         _ => {}
     }
     Ok(())

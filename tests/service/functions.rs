@@ -8,6 +8,7 @@ use chrono::{DateTime, Utc};
 use ordered_outbox::service::{Event, FailureKind, Functions, HandlerError, Outbox, Service};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, PgTransaction};
+use test_support::WithFunction as _;
 
 use crate::fixture::{App, BILLED, STEP, book, message, start};
 

@@ -8,9 +8,10 @@ use aws_config::timeout::TimeoutConfig;
 use aws_config::{Region, SdkConfig};
 use aws_sdk_sqs::config::{Credentials, SharedCredentialsProvider};
 use ordered_outbox::NewMessage;
-use ordered_outbox::service::{ErrorKind, Event, FailureKind, HandlerError, Service, Tx};
-use sqlx::PgPool;
+use ordered_outbox::service::{ErrorKind, Event, FailureKind, HandlerError, Service};
 use sqlx::postgres::PgPoolOptions;
+use sqlx::{PgPool, PgTransaction};
+use test_support::WithFunction as _;
 use test_support::eventually;
 use test_support::queue::{Queue, Server};
 use test_support::topic::Topic;
@@ -45,7 +46,7 @@ async fn first_failures(failures: &Failures, count: usize) -> Vec<(String, Failu
 #[tokio::test]
 async fn the_hook_gets_every_kind_of_failure() {
     let app = App::new().await;
-    let function = async |event: Event<String>, tx: &mut Tx<'_>| {
+    let function = async |event: Event<String>, tx: &mut PgTransaction<'_>| {
         assert!(event.payload != "panic", "a bug");
         book(event, tx).await
     };
@@ -112,7 +113,7 @@ async fn only_the_application_logs_an_error_and_its_line_names_the_event() {
 #[tokio::test]
 async fn a_call_ends_at_the_inboxs_timeout_and_the_hook_learns_of_it() {
     let app = App::new().await;
-    let hanging = async |_: Event<String>, _: &mut Tx<'_>| pending().await;
+    let hanging = async |_: Event<String>, _: &mut PgTransaction<'_>| pending().await;
     let service = Service::new("shop", app.pool.clone()).inbox_schema("ledger").send_to("inbox:ledger");
     let service = service.on(STEP, hanging).configure(crate::fixture::without_timeouts);
     let (service, failures) = reporting(service.inbox_timeout(Duration::from_secs(1)));
@@ -127,7 +128,7 @@ async fn a_call_ends_at_the_inboxs_timeout_and_the_hook_learns_of_it() {
 
 #[tokio::test]
 async fn a_function_can_have_80_seconds_beside_a_route_to_sqs() {
-    let note_lease = async |_: Event<String>, tx: &mut Tx<'_>| {
+    let note_lease = async |_: Event<String>, tx: &mut PgTransaction<'_>| {
         let lease = "INSERT INTO entries (value) SELECT (lease_until - first_tried_at)::text FROM ledger.outbox";
         sqlx::query(lease).execute(&mut **tx).await?;
         Ok(())

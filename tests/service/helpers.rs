@@ -1,9 +1,10 @@
 //! The helpers for an application's tests.
 
 use ordered_outbox::NewMessage;
-use ordered_outbox::service::{Event, EventType, FailureKind, HandlerError, Outbox, Tx};
+use ordered_outbox::service::{Event, EventType, FailureKind, HandlerError, Outbox};
 use serde::{Deserialize, Serialize};
-use sqlx::Executor as _;
+use sqlx::{Executor as _, PgTransaction};
+use test_support::WithFunction as _;
 
 use crate::fixture::{App, BILLED, STEP, message};
 
@@ -40,7 +41,7 @@ async fn a_failure_has_its_kind_and_no_effect() {
 async fn a_write_outside_the_transaction_is_found() {
     let app = App::new().await;
     let pool = app.pool.clone();
-    let careless = async move |_: Event<String>, _: &mut Tx<'_>| -> Result<(), HandlerError> {
+    let careless = async move |_: Event<String>, _: &mut PgTransaction<'_>| -> Result<(), HandlerError> {
         pool.execute("INSERT INTO entries DEFAULT VALUES").await?;
         Ok(())
     };
@@ -79,8 +80,8 @@ async fn a_computed_price_arrives_as_the_same_number() {
 
     let app = App::new().await;
     let prices: Vec<_> = (1_000..1_100).map(|cents| f64::from(cents) / 100.0 * 1.19).collect();
-    let forward = async |event: Event<Vec<f64>>, tx: &mut Tx<'_>| -> Result<(), HandlerError> {
-        tx.enqueue(PRICED.message("b", &event.payload)?).await?;
+    let forward = async |event: Event<Vec<f64>>, tx: &mut PgTransaction<'_>| -> Result<(), HandlerError> {
+        Outbox::new().enqueue(tx, PRICED.message("b", &event.payload)?).await?;
         Ok(())
     };
     let test = app.consumer().on(PRICED, forward).test().await.unwrap();

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use ordered_outbox::NewMessage;
 use ordered_outbox::service::{EventType, Service};
+use test_support::WithFunction as _;
 use test_support::eventually;
 use test_support::program::{self, Ran};
 use test_support::sqs::{Entry, EntryFault, Fault, Sqs};

@@ -3,7 +3,7 @@
 use ordered_outbox::service::Service;
 use sqlx::PgPool;
 use test_support::program::{Outbox, TempFile};
-use test_support::{Database, Postgres};
+use test_support::{Database, Postgres, WithFunction as _};
 
 use crate::fixture::{App, BILLED, STEP, assert_has, book, start};
 use crate::log::Log;

@@ -2,7 +2,7 @@
 
 use ordered_outbox::service::{ErrorKind, Service};
 use test_support::program::{Outbox, Ran, TempFile};
-use test_support::{Database, Postgres};
+use test_support::{Database, Postgres, WithFunction as _};
 
 use crate::fixture::{App, BILLED, assert_has, book, refusal, start};
 

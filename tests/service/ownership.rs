@@ -2,7 +2,7 @@
 
 use ordered_outbox::service::Service;
 use sqlx::Executor as _;
-use test_support::{Database, Postgres, eventually};
+use test_support::{Database, Postgres, WithFunction as _, eventually};
 
 use crate::fixture::{App, STEP, assert_has, book, refusal, start_and_stop};
 

@@ -4,9 +4,9 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use ordered_outbox::service::{ErrorKind, Event, ExternalEvent, Outbox, Service, Tx};
-use sqlx::PgPool;
-use test_support::{Database, Postgres, eventually};
+use ordered_outbox::service::{ErrorKind, Event, ExternalEvent, Outbox, Service};
+use sqlx::{PgPool, PgTransaction};
+use test_support::{Database, Postgres, WithFunction as _, eventually};
 use tokio_util::sync::CancellationToken;
 
 use crate::fixture::{App, BILLED, STEP, assert_has, book, message, start, without_timeouts};
@@ -58,7 +58,7 @@ async fn a_shutdown_lets_a_running_function_commit() {
     let app = App::new().await;
     let stop = CancellationToken::new();
     let signal = stop.clone();
-    let function = async move |event: Event<String>, tx: &mut Tx<'_>| {
+    let function = async move |event: Event<String>, tx: &mut PgTransaction<'_>| {
         signal.cancel();
         book(event, tx).await
     };

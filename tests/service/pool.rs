@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use ordered_outbox::handler::{self, Handler};
 use ordered_outbox::publisher::Destination;
-use ordered_outbox::service::{Event, HandlerError, Service, Tx};
+use ordered_outbox::service::{Event, HandlerError, Service};
 use ordered_outbox::{Publisher as _, internals};
 use sqlx::postgres::PgPoolOptions;
-use sqlx::{Executor as _, PgConnection, PgPool};
-use test_support::{eventually, request, seed};
+use sqlx::{Executor as _, PgConnection, PgPool, PgTransaction};
+use test_support::{WithFunction as _, eventually, request, seed};
 use tokio_util::sync::CancellationToken;
 
 use crate::fixture::{App, BILLED, STEP, book, message, start, without_timeouts};
@@ -32,7 +32,7 @@ async fn leave_a_tenant(tx: &mut PgConnection) -> Result<(), HandlerError> {
 #[tokio::test]
 async fn the_pools_hooks_run_between_any_two_calls_of_a_service() {
     let app = App::new().await;
-    let function = async |_: Event<String>, tx: &mut Tx<'_>| leave_a_tenant(tx).await;
+    let function = async |_: Event<String>, tx: &mut PgTransaction<'_>| leave_a_tenant(tx).await;
     let service = Service::new("shop", resetting_pool(&app).await).handle_own("order").on(STEP, function);
     service.migrate().await.unwrap();
     app.steps(&["step"; 100]).await;
@@ -85,7 +85,7 @@ async fn a_leaked_savepoint_is_a_failure_and_closes_its_connection() {
 async fn a_function_can_switch_to_a_role_without_access_to_the_inbox() {
     let app = App::new().await;
     app.sql("REVOKE ALL ON SCHEMA ledger FROM PUBLIC").await;
-    let function = async |event: Event<String>, tx: &mut Tx<'_>| {
+    let function = async |event: Event<String>, tx: &mut PgTransaction<'_>| {
         tx.execute("SET LOCAL ROLE pg_signal_backend").await?;
         book(event, tx).await
     };
@@ -129,7 +129,7 @@ async fn retries_that_hang_leave_a_connection_to_the_application() {
     let provider_recovers = CancellationToken::new();
     let hanging = Arc::new(AtomicUsize::new(0));
     let (hangs, recovers, calls) = (provider_hangs.clone(), provider_recovers.clone(), Arc::clone(&hanging));
-    let charge = async move |_: Event<String>, _: &mut Tx<'_>| {
+    let charge = async move |_: Event<String>, _: &mut PgTransaction<'_>| {
         if !hangs.is_cancelled() {
             return Err(HandlerError::deferred("the provider is down", Duration::ZERO));
         }
@@ -170,7 +170,7 @@ async fn the_status_says_that_the_pool_is_full() {
     let pool = pool.connect_lazy(app.database.url()).unwrap();
     let finish = CancellationToken::new();
     let finished = finish.clone();
-    let function = async move |_: Event<String>, _: &mut Tx<'_>| {
+    let function = async move |_: Event<String>, _: &mut PgTransaction<'_>| {
         finished.cancelled().await;
         Ok(())
     };
@@ -190,7 +190,7 @@ async fn a_healthy_event_passes_claimed_ones_whose_calls_time_out() {
     let app = App::new().await;
     let calls = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&calls);
-    let hang = async move |_: Event<String>, _: &mut Tx<'_>| {
+    let hang = async move |_: Event<String>, _: &mut PgTransaction<'_>| {
         counter.fetch_add(1, SeqCst);
         std::future::pending().await
     };

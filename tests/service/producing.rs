@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use ordered_outbox::service::{ErrorKind, Event, EventType, HandlerError, Outbox, Tx};
+use ordered_outbox::service::{ErrorKind, Event, EventType, HandlerError, Outbox};
 use ordered_outbox::{EnqueueError, enqueue, enqueue_many};
 use serde_json::{Value, json};
-use sqlx::{Connection as _, Executor as _};
+use sqlx::{Connection as _, Executor as _, PgTransaction};
+use test_support::WithFunction as _;
 use tokio::time::timeout;
 
 use crate::fixture::{App, STEP, message, start};
@@ -47,7 +48,7 @@ async fn a_savepoint_that_was_rolled_back_leaves_the_transaction_open() {
 #[tokio::test]
 async fn numbers_that_jsonb_would_change_arrive_unchanged() {
     const MEASURED: EventType<Value> = EventType::new("order", "Measured");
-    async fn record(event: Event<Value>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+    async fn record(event: Event<Value>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
         let insert = sqlx::query("INSERT INTO entries (value) VALUES ($1)").bind(event.payload.to_string());
         Ok(insert.execute(&mut **tx).await.map(drop)?)
     }

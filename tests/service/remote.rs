@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ordered_outbox::NewMessage;
-use ordered_outbox::service::{Event, EventType, FailureKind, Functions, HandlerError, Outbox, Service, Tx};
+use ordered_outbox::service::{Event, EventType, FailureKind, Functions, HandlerError, Outbox, Service};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{PgPool, PgTransaction};
-use test_support::{eventually, program};
+use test_support::{WithFunction as _, eventually, program};
 use tokio::sync::watch;
 
 use crate::fixture::{App, BILLED, STEP, assert_has, book, message, start, without_timeouts};
@@ -219,7 +219,7 @@ async fn calls_go_on_while_the_other_functions_are_full() {
     let provider = Provider::new(&app.pool);
     let (same_provider, started) = (Arc::clone(&provider), Arc::new(AtomicUsize::new(0)));
     let counter = Arc::clone(&started);
-    let hang = async move |_: Event<String>, _: &mut Tx<'_>| {
+    let hang = async move |_: Event<String>, _: &mut PgTransaction<'_>| {
         counter.fetch_add(1, SeqCst);
         same_provider.is_hanging.subscribe().wait_for(|is_hanging| !is_hanging).await?;
         Ok(())
@@ -474,7 +474,7 @@ async fn a_shutdown_lets_a_call_finish_and_records_it() {
     provider.has_calls(1).await;
 
     let responding = async {
-        let is_stopping = "SELECT status FROM outbox WHERE lease_owner ~ '#stopping'";
+        let is_stopping = "SELECT status FROM outbox WHERE stopping_in_lease = lease_version";
         eventually("the shutdown has begun", || async { !app.texts(is_stopping).await.is_empty() }).await;
         provider.respond();
     };

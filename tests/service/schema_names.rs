@@ -2,7 +2,7 @@
 
 use ordered_outbox::service::{ErrorKind, Outbox, Service};
 use test_support::program::{self, Ran, TempFile};
-use test_support::{Database, Postgres};
+use test_support::{Database, Postgres, WithFunction as _};
 
 use crate::fixture::{App, STEP, assert_has, book, refusal, start_and_stop};
 

@@ -5,6 +5,7 @@ use std::process::Child;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use ordered_outbox::service::Service;
 use tempfile::NamedTempFile;
+use test_support::WithFunction as _;
 use test_support::eventually;
 use test_support::queue::Queue;
 use test_support::topic::Topic;
@@ -61,7 +62,7 @@ async fn the_program_and_a_service_warn_of_the_same_set_ups() {
         let program = Program::start(&of_program, &options);
         let (log, _logging) = Log::start();
         let service = Service::new("shop", of_service.pool.clone()).route(aggregate_type, destination);
-        let running = start(service.configure(|config| config.group_batching = group_batching)).await;
+        let running = start(service.configure(move |config| config.group_batching = group_batching)).await;
 
         eventually(&format!("the program says: {finding}"), || async { program.log().contains(finding) }).await;
         eventually(&format!("the service says: {finding}"), || async { log.text().contains(finding) }).await;

@@ -4,7 +4,7 @@ use ordered_outbox::service::Service;
 use test_support::handler::Handler;
 use test_support::program::{Outbox, TempFile};
 use test_support::running::Running;
-use test_support::{Database, Postgres, eventually};
+use test_support::{Database, Postgres, WithFunction as _, eventually};
 
 use crate::fixture::{App, BILLED, STEP, assert_has, book, message, start};
 

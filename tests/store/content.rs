@@ -2,7 +2,6 @@
 
 use ordered_outbox::enqueue::EnqueueError;
 use ordered_outbox::operator::Action;
-use ordered_outbox::store::Answer;
 use ordered_outbox::{NewMessage, Status, Store, enqueue, internals};
 use sqlx::{AssertSqlSafe, PgExecutor};
 use test_support::{Database, Postgres, execute, expire_leases, ids, message, migrate_to, request, seed};
@@ -140,7 +139,6 @@ async fn a_placeholder_cannot_become_pending() {
     let store = database.store().await;
     let id = write(store.pool(), "payload", "'<'").await.unwrap();
     assert!(Action::retry("ann", None).apply(&store, id).await.is_err());
-    assert!(internals::resolve_one(&store, id, Answer::Replace("{}")).await.is_err());
     assert_eq!(ids(&internals::claim(&store, &request("w", 9)).await.unwrap().messages), [0; 0]);
 }
 

@@ -1,7 +1,7 @@
 //! P4: `Action::expecting` resolves only the failure that the operator saw.
 
 use ordered_outbox::operator::{Action, OperatorError};
-use ordered_outbox::store::{AnswerError, HoldKind, NewContents, Repair};
+use ordered_outbox::store::{AnswerError, HoldKind, NewContents, NewFields};
 use ordered_outbox::{Status, Store};
 use sqlx::{Connection as _, Executor as _, PgConnection};
 
@@ -24,12 +24,12 @@ async fn fail(store: &Store) -> i64 {
 /// The skip is last, because nothing can follow it.
 fn actions() -> [Action<'static>; 4] {
     let contents = NewContents { payload: Some("[]"), ..NewContents::default() };
-    let mut repair = Repair::default();
-    repair.event_type = Some("other");
+    let mut fields = NewFields::default();
+    fields.event_type = Some("other");
     [
         Action::retry("ann", None),
         Action::replace(contents, "ann", "why").unwrap().confirming_not_delivered(),
-        Action::repair(contents, repair, "ann", "why").unwrap().confirming_not_delivered(),
+        Action::replace_fields(contents, fields, "ann", "why").unwrap().confirming_not_delivered(),
         Action::skip("ann", "why"),
     ]
 }
@@ -83,7 +83,7 @@ async fn a_dry_run_outlasts_another_try_of_a_failing_head() {
     let store = database.store().await;
     seed(&store, &[("a", "e")]).await;
     test_support::fail(&store, 2, |_| "boom".into()).await;
-    let [_, _, repair, _] = actions();
+    let [_, _, fields, _] = actions();
 
     // The dry run reads the failures after the lease version, so the try falls between its steps.
     let mut connection = PgConnection::connect(database.url()).await.unwrap();
@@ -95,6 +95,6 @@ async fn a_dry_run_outlasts_another_try_of_a_failing_head() {
         connection.execute("UPDATE outbox SET lease_version = lease_version + 1; COMMIT").await.unwrap();
     };
 
-    let (moved, ()) = tokio::join!(repair.dry_run(&store, 1), another_try);
+    let (moved, ()) = tokio::join!(fields.dry_run(&store, 1), another_try);
     assert!(moved.unwrap().is_empty());
 }

@@ -3,7 +3,6 @@
 use ordered_outbox::Store;
 use ordered_outbox::internals::News;
 use ordered_outbox::store::HoldKind;
-use sqlx::postgres::PgListener;
 
 use test_support::{Database, Postgres, execute, seed};
 
@@ -41,18 +40,6 @@ async fn a_listener_hears_only_its_own_outbox() {
         enqueue_while_idle(&own).await;
         assert_eq!(listener.next().await.unwrap(), News::Enqueued);
     }
-}
-
-#[tokio::test]
-async fn a_released_dispatcher_is_still_woken_on_the_shared_channel() {
-    let database = Database::new().await;
-    let store = database.store().await;
-    let mut listener = PgListener::connect(database.url()).await.unwrap();
-    listener.listen_all(["outbox_enqueued", "end"]).await.unwrap();
-    execute(&store, "SELECT setval('outbox_sleep', 1)").await;
-    seed(&store, &[("order-1", "e")]).await;
-    execute(&store, "NOTIFY \"end\"").await;
-    assert_eq!(listener.recv().await.unwrap().channel(), "outbox_enqueued");
 }
 
 #[tokio::test]

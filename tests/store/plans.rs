@@ -386,16 +386,6 @@ const PEOPLES: &[Guard] = &[
         buffers: 45_000,
     },
     Guard {
-        name: "replace",
-        sql: include_str!("../../src/operator/sql/replace.sql"),
-        arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why', '{}', '{}', '{}', 'dead'",
-        given: GATED_HEADS,
-        leads: "outbox_pkey",
-        others: &[],
-        rows: 2_100,
-        buffers: 45_000,
-    },
-    Guard {
         name: "skip",
         sql: include_str!("../../src/operator/sql/skip.sql"),
         arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why', 'dead'",
@@ -508,7 +498,7 @@ const RECOVERIES: &[Guard] = &[
     Guard {
         name: "release_expired",
         sql: include_str!("../../src/dispatcher/sql/release_expired.sql"),
-        arguments: "'{order}', '0001-01-01', '{expired}', '#alone', '#stopping', 'interrupted'",
+        arguments: "'{order}', '0001-01-01', 3",
         given: LEASED,
         leads: "outbox_leased",
         others: &["outbox_pkey"],

@@ -11,6 +11,7 @@
 mod alone;
 pub mod containers;
 pub mod database;
+mod functions;
 pub mod handler;
 pub mod link;
 pub mod mutation;
@@ -26,15 +27,20 @@ pub mod wait;
 
 pub use alone::run_alone;
 pub use database::{Database, Postgres};
+pub use functions::WithFunction;
 pub use wait::{eventually, eventually_within};
 
 use std::time::Duration;
 
 use ordered_outbox::internals::{self, ClaimRequest, Look, Settlement, Verdict};
 use ordered_outbox::operator::Action;
-use ordered_outbox::store::NewContents;
+use ordered_outbox::store::{Answer, NewContents};
 use ordered_outbox::{Message, MessageId, NewMessage, Store, enqueue_many};
 use sqlx::PgConnection;
+
+/// Replaces a payload with `{}`.
+pub const EMPTY_REPLACEMENT: Answer<'_> =
+    Answer::Replace(NewContents { payload: Some("{}"), headers: None, without_headers: &[] });
 
 /// A lease long enough that no test sees it end by itself.
 pub const LEASE: Duration = Duration::from_mins(2);

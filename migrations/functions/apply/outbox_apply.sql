@@ -19,8 +19,6 @@ DECLARE
     last_applied bigint;
     is_next boolean;
     message record;
-    actions text[] := '{}';
-    revisions text[];
     first_identity jsonb;
     applied record;
     is_earlier_statement boolean;
@@ -65,8 +63,7 @@ BEGIN
     SELECT o.aggregate_id, o.aggregate_type, o.skip_reason, o.headers ->> 'outbox-cause' AS cause_header,
            o.headers ->> 'outbox:source' AS source, o.headers ->> 'outbox:id' AS producer_id,
            CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version,
-           EXISTS (SELECT FROM outbox_audit AS a
-                   WHERE a.kind = 'message' AND a.name = wanted::text) AS is_audited,
+           CASE WHEN o.key_id IS NULL THEN o.revision ELSE 0 END AS revision, o.reapplications,
            EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = wanted) AS has_call,
            (SELECT p.id FROM outbox AS p
             WHERE (p.aggregate_id, p.id) > (o.aggregate_id, coalesce(last_applied, 0))
@@ -77,17 +74,9 @@ BEGIN
     IF NOT FOUND THEN
         PERFORM outbox_apply_reject(wanted, 'is unknown or was purged: roll back, and check that the '
             'handler uses the database of the inbox');
-    ELSIF message.is_audited THEN
-        actions := ARRAY(SELECT a.action FROM outbox_audit AS a
-                         WHERE a.kind = 'message' AND a.name = wanted::text
-                           AND a.action IN ('retry', 'replace', 'reapply')
-                         -- Plain `a.id` could select a scan of the primary key.
-                         ORDER BY a.id + 0);
-    END IF;
-    revisions := array_remove(actions, 'reapply');
-    IF message.skip_reason IS NOT NULL THEN
+    ELSIF message.skip_reason IS NOT NULL THEN
         PERFORM outbox_apply_reject(wanted, 'was skipped by an operator: roll back');
-    ELSIF cardinality(revisions) <> key_revision THEN
+    ELSIF message.revision <> key_revision THEN
         PERFORM outbox_apply_reject(wanted, 'was retried or replaced by an operator, so this request is '
             'stale: roll back');
     END IF;
@@ -142,7 +131,7 @@ BEGIN
                 current_schema(),
                 coalesce(first_identity,
                          jsonb_build_array(message.source, message.producer_id)),
-                cardinality(actions) - key_revision),
+                message.reapplications),
             'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
         RETURN true;
     END IF;
@@ -161,7 +150,11 @@ BEGIN
         END IF;
         RETURN NOT is_earlier_statement;
     END IF;
-    RETURN outbox_apply_duplicate(wanted, applied.revision, revisions);
+    RETURN outbox_apply_duplicate(wanted, applied.revision, ARRAY(
+        SELECT a.action FROM outbox_audit AS a
+        WHERE message.revision > 0 AND a.kind = 'message' AND a.name = wanted::text AND a.action IN ('retry', 'replace')
+        -- Plain `a.id` could select a scan of the primary key.
+        ORDER BY a.id + 0));
 END
 $$;
 

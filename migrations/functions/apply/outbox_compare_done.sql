@@ -29,9 +29,6 @@ BEGIN
         END IF;
     END IF;
 
-    INSERT INTO outbox_response (message_id, kind, lease_version)
-    SELECT g.message_id, 'refusal', g.lease_version FROM outbox_refused_gates() AS g
-    ON CONFLICT DO NOTHING;
     DELETE FROM outbox_response
     WHERE ctid = ANY (ARRAY(
         SELECT own.ctid

@@ -10,7 +10,7 @@ DECLARE
     recorded_under bigint;
 BEGIN
     FOREACH message_id IN ARRAY coalesce(ids, '{}') LOOP
-        SELECT o.status, o.skip_reason, o.lease_version, o.last_error INTO m
+        SELECT o.status, o.skip_reason INTO m
         FROM outbox AS o WHERE o.id = outbox_effects.message_id;
         SELECT a.applied_at, coalesce(a.lease_version, -1) INTO applied_at, recorded_under
         FROM outbox_applied AS a WHERE a.message_id = outbox_effects.message_id;
@@ -20,11 +20,7 @@ BEGIN
         ELSIF m.status IS NULL THEN
             effect := CASE WHEN applied_at IS NULL THEN 'purged' ELSE 'applied' END;
         ELSIF applied_at IS NOT NULL THEN
-            -- Dispatchers up to 0.3.0 note no refusal, but their gates quote it.
             effect := CASE
-                WHEN m.status = 'dead' AND recorded_under IN (m.lease_version, -1)
-                     AND m.last_error LIKE '%; response: %'
-                     AND m.last_error !~ '^retries exhausted[^;]*HTTP (408|50[234]|52)' THEN 'refused'
                 WHEN EXISTS (SELECT FROM outbox_response AS s
                              WHERE (s.message_id, s.kind, s.lease_version)
                                  = (outbox_effects.message_id, 'refusal', recorded_under)) THEN 'refused'

@@ -10,4 +10,4 @@ LANGUAGE sql STABLE AS $$
 $$;
 
 COMMENT ON FUNCTION outbox_refused_gates IS
-    'Among the first 10,000 gates. Once noted, the retry of an older program cannot finish them';
+    'Internal: those of the first 10,000 gates whose handler committed its record and then failed';

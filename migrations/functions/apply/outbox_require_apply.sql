@@ -21,6 +21,7 @@ BEGIN
     NEW.attempts := greatest(OLD.attempts - 1, 0);
     NEW.last_error := 'handler failed: NotApplied: the handler reported success, but did not commit '
                       'outbox_apply';
+    NEW.error_code := 'handler_failed';
     NEW.done_at := NULL;
     NEW.queue := NULL;
     RETURN NEW;

@@ -1,5 +1,5 @@
 -- The list is the argument of a trigger. Unlike a row, that survives a schema-only dump and a test
--- cleaner, and it also binds older dispatchers.
+-- cleaner.
 --
 -- Execute: public
 CREATE OR REPLACE FUNCTION outbox_required_types() RETURNS text[] LANGUAGE plpgsql STABLE AS $$

@@ -1,5 +1,5 @@
 -- `outbox migrate --inbox --require-apply` adds the trigger outbox_require_apply. Unlike a row, a
--- trigger survives a schema-only dump, and it also binds older dispatchers.
+-- trigger survives a schema-only dump.
 --
 -- Execute: dispatcher, operator, reader
 CREATE OR REPLACE FUNCTION outbox_requires_apply() RETURNS boolean LANGUAGE sql STABLE AS $$

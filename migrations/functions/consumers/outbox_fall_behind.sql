@@ -1,11 +1,9 @@
--- The lock keeps outbox_end_catch_up from clearing the mark before the caller's debts are visible. The
--- update waits for the lease of an older dispatcher that is being written, and so the next statement sees it.
+-- The lock keeps outbox_end_catch_up from clearing the mark before the caller's debts are visible.
 --
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_fall_behind(inbox_name text) RETURNS integer LANGUAGE plpgsql AS $$
 DECLARE
     consumer integer;
-    dispatcher text;
 BEGIN
     -- During a rename, dispatchers with either name can run, and neither may hold up its other inboxes.
     SELECT c.id INTO consumer FROM outbox_direct_consumer AS c
@@ -19,13 +17,6 @@ BEGIN
     END IF;
     UPDATE outbox_direct_consumer AS c SET behind_since = now()
     WHERE c.id = consumer AND c.behind_since IS NULL;
-    IF FOUND THEN
-        dispatcher := outbox_dispatcher_without_debts(inbox_name);
-    END IF;
-    IF dispatcher IS NOT NULL THEN
-        RAISE EXCEPTION '% cannot catch up separately while dispatcher % sends to it: upgrade that '
-            'dispatcher to 0.6.0', inbox_name, dispatcher USING ERRCODE = 'object_not_in_prerequisite_state';
-    END IF;
     RETURN consumer;
 END
 $$;

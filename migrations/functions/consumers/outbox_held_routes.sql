@@ -1,5 +1,5 @@
 -- A held inbox is owed its messages while the others get them (P12). So its route stops only if all of
--- its inboxes are held, or if nothing can be owed.
+-- its inboxes are held.
 --
 -- Execute: public
 CREATE OR REPLACE FUNCTION outbox_held_routes(routes jsonb) RETURNS text[]
@@ -10,7 +10,7 @@ BEGIN
         FROM outbox_route_inboxes(routes) AS r
         CROSS JOIN outbox_inbox_is_held(r.inbox) AS is_held
         GROUP BY r.destination
-        HAVING bool_and(is_held) OR bool_or(is_held AND outbox_dispatcher_without_debts(r.inbox) IS NOT NULL));
+        HAVING bool_and(is_held));
 END
 $$;
 

@@ -1,5 +1,5 @@
--- It runs with every route lease, before its dispatcher claims, and also for older dispatchers. Every
--- change of the record takes the same table lock, which readers do not wait for.
+-- It runs with every route lease, before its dispatcher claims. Every change of the record takes the same
+-- table lock, which readers do not wait for.
 --
 -- That lock also decides between conflicting leases: the second is refused, so the record follows only
 -- the winner (P12). Merely ignoring it would not do, since the first might then withdraw, and leave the
@@ -12,7 +12,6 @@ DECLARE
     has_lost_types CONSTANT boolean := NEW.routes @? '$.* ? (@ == null)';
     holder text;
     route record;
-    behind text;
 BEGIN
     IF inboxes = '{}' AND NOT EXISTS (SELECT FROM outbox_direct_consumer) THEN
         RETURN NULL;
@@ -67,18 +66,6 @@ BEGIN
     WHERE NOT EXISTS (SELECT FROM outbox_direct_route AS r
                       WHERE r.consumer_id = c.id AND r.aggregate_type = '' AND r.is_routed)
     ON CONFLICT DO NOTHING;
-
-    IF NOT NEW.knows_debts THEN
-        -- The lock waits for an inbox that is falling behind, and lets one that does so later see this lease.
-        PERFORM FROM outbox_direct_consumer AS c WHERE c.inbox = ANY (inboxes) ORDER BY c.inbox FOR SHARE;
-        SELECT min(c.inbox) INTO behind FROM outbox_direct_consumer AS c
-        WHERE c.inbox = ANY (inboxes) AND c.behind_since IS NOT NULL;
-    END IF;
-    IF behind IS NOT NULL THEN
-        RAISE EXCEPTION '% is owed messages, which this version would overtake: run 0.6.0 or later until '
-            '`outbox consumer list` shows that it has caught up', behind
-            USING ERRCODE = 'object_not_in_prerequisite_state';
-    END IF;
     RETURN NULL;
 END
 $$;

@@ -12,6 +12,7 @@ DECLARE
         OLD.status = 'processing' AND NEW.status IN ('pending', 'dead') AND NEW.last_error IS NOT NULL;
     is_retried CONSTANT boolean := has_failed AND NEW.status = 'pending';
     error record;
+    code text := NEW.error_code;
     failure_number bigint;
 BEGIN
     error := outbox_split_error(OLD.last_error);
@@ -36,6 +37,12 @@ BEGIN
             USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
 
+    -- A dispatcher of 0.9.0 gives every gate the code `failed`. These two must not be retried blindly.
+    IF NEW.status = 'dead' AND code = 'failed' AND NEW.last_error ~ '^(TransactionEnded|Crashed):' THEN
+        code := split_part(NEW.last_error, ':', 1);
+        UPDATE outbox AS o SET error_code = code WHERE o.id = NEW.id;
+    END IF;
+
     -- The lock on the message serializes these writes.
     UPDATE outbox_failure AS f SET is_open = is_retried
     WHERE (f.message_id, f.number) = (NEW.id, 1) AND f.is_open <> is_retried;
@@ -50,7 +57,7 @@ BEGIN
 
     IF has_failed THEN
         INSERT INTO outbox_failure (message_id, number, is_open, error_code, error)
-        VALUES (NEW.id, failure_number, is_retried AND failure_number = 1, NEW.error_code, left(error.withheld, 500))
+        VALUES (NEW.id, failure_number, is_retried AND failure_number = 1, code, left(error.withheld, 500))
         ON CONFLICT DO NOTHING;
         IF failure_number > 20 THEN
             DELETE FROM outbox_failure AS f WHERE (f.message_id, f.number) = (NEW.id, failure_number - 19);

@@ -2,10 +2,6 @@
 --
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_wake() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
-DECLARE
-    -- Versions 0.1.0 and 0.2.0 listen on a shared channel, and request a notification with 1.
-    channel CONSTANT text := CASE pg_sequence_last_value('outbox_sleep')
-        WHEN 1 THEN 'outbox_enqueued' ELSE 'outbox_enqueued_' || TG_RELID::text END;
 BEGIN
     PERFORM setval('outbox_sleep', 1, false);
     -- PREPARE TRANSACTION fails after a NOTIFY. If the server allows two-phase commit, notify only
@@ -18,7 +14,7 @@ BEGIN
             RETURN NULL;
         END IF;
     END IF;
-    PERFORM pg_notify(channel, '');
+    PERFORM pg_notify('outbox_enqueued_' || TG_RELID::text, '');
     RETURN NULL;
 END
 $$;

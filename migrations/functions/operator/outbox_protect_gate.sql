@@ -5,9 +5,8 @@
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_protect_gate() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
 DECLARE
-    -- Only a message that was never claimed still has the kinds of its arrival. Up to schema 42, those had no code.
-    stored_kinds CONSTANT text :=
-        CASE WHEN OLD.lease_version = 0 THEN coalesce(OLD.error_code, OLD.last_error) END;
+    -- Only a message that was never claimed still has the kinds of its arrival.
+    stored_kinds CONSTANT text := CASE WHEN OLD.lease_version = 0 THEN OLD.error_code END;
     effect CONSTANT text := (SELECT e.effect FROM outbox_effects(ARRAY[OLD.id]) AS e);
     kind CONSTANT text := coalesce(
         (SELECT 'MissingPredecessor' FROM outbox_wait AS w
@@ -16,7 +15,7 @@ DECLARE
         substring(stored_kinds FROM 'MissingPredecessor|ChangedReplay|ConflictingId|PossibleDuplicate|LateArrival'),
         CASE WHEN effect = 'refused' THEN 'RefusedButRecorded'
              WHEN effect = 'unapplied' THEN 'NotApplied'
-             WHEN OLD.last_error LIKE 'TransactionEnded:%' THEN 'TransactionEnded' END);
+             WHEN OLD.error_code = 'TransactionEnded' THEN 'TransactionEnded' END);
 BEGIN
     IF kind IS NOT NULL THEN
         RAISE EXCEPTION 'message % is a % gate, which only the operator role can resolve', OLD.id, kind

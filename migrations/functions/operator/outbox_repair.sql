@@ -1,4 +1,4 @@
--- With `"status": "pending"` among its changes, a repair accepts a pending message.
+-- With `"status": "pending"` among its changes, a replacement accepts a pending message.
 --
 -- Execute: operator
 CREATE OR REPLACE FUNCTION outbox_repair(
@@ -53,19 +53,16 @@ BEGIN
         IF was.id <> gate_id THEN
             result := outbox_repaired(was, jsonb_build_object('aggregate_id', target));
             -- An infinite delay may mean "never", which needs its own decision.
-            -- A gate from before schema 43 has no code, so its error decides.
-            time_error := CASE
-                WHEN was.lease_version = 0
-                     AND coalesce('InvalidTime' = ANY (string_to_array(was.error_code, ',')), true)
-                THEN substring(was.last_error FROM 'InvalidTime: .*') END;
-            time_code := CASE WHEN time_error IS NOT NULL THEN 'InvalidTime' END;
+            time_code := CASE WHEN was.lease_version = 0 AND 'InvalidTime' = ANY (string_to_array(was.error_code, ','))
+                              THEN 'InvalidTime' END;
+            time_error := time_code || coalesce(substring(was.last_error FROM 'InvalidTime(: .*)'), '');
         END IF;
         IF result.problem IS NULL THEN
             fixed := result.stored;
             UPDATE outbox AS o
             SET aggregate_type = fixed.aggregate_type, aggregate_id = fixed.aggregate_id,
                 event_type = fixed.event_type, payload = fixed.payload, headers = fixed.headers,
-                ordered = fixed.ordered, parked = false, attempts = 0,
+                ordered = fixed.ordered, parked = false, attempts = 0, expired_leases = 0, crashes = 0,
                 -- A backoff ends, but not a producer's delay.
                 available_at = CASE WHEN o.status = 'pending' AND o.last_error IS NOT NULL THEN now()
                                     ELSE greatest(o.available_at, now()) END,
@@ -88,7 +85,7 @@ BEGIN
         VALUES (operator_name, 'replace', 'message', was.id::text, fixed.aggregate_id, why,
                 jsonb_build_object(
                     'status', was.status, 'attempts', was.attempts, 'last_error', was.last_error,
-                    'died_at', was.died_at, 'size_bytes', was.size_bytes,
+                    'error_code', was.error_code, 'died_at', was.died_at, 'size_bytes', was.size_bytes,
                     'aggregate_type', was.aggregate_type, 'aggregate_id', was.aggregate_id,
                     'event_type', was.event_type),
                 jsonb_build_object(

@@ -62,7 +62,7 @@ BEGIN
     FOR was IN
         SELECT p.is_admitted, p.must_move, m.*
         FROM outbox_reorder_plan(aggregate) AS p CROSS JOIN LATERAL (
-            SELECT o.id, o.status, o.attempts, o.last_error, o.died_at, o.lease_version
+            SELECT o.id, o.status, o.attempts, o.last_error, o.error_code, o.died_at, o.lease_version
             FROM outbox AS o WHERE o.id = p.id LIMIT 1) AS m
         WHERE p.is_admitted OR p.must_move
         ORDER BY p.place
@@ -77,7 +77,7 @@ BEGIN
         new_status := CASE
             WHEN was.is_admitted THEN 'pending'
             WHEN EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = new_id AND c.is_key_expired) THEN was.status
-            WHEN was.lease_version > 0 AND was.died_at IS NOT NULL AND was.last_error NOT LIKE 'Crashed:%'
+            WHEN was.lease_version > 0 AND was.died_at IS NOT NULL AND was.error_code IS DISTINCT FROM 'Crashed'
             THEN 'pending'
             ELSE was.status END;
         IF new_status = 'pending' THEN
@@ -92,7 +92,7 @@ BEGIN
         INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
         VALUES (operator_name, 'reorder', 'message', new_id::text, aggregate, why,
                 jsonb_build_object('id', was.id, 'status', was.status, 'attempts', was.attempts,
-                                   'last_error', was.last_error, 'died_at', was.died_at),
+                                   'last_error', was.last_error, 'error_code', was.error_code, 'died_at', was.died_at),
                 jsonb_build_object('id', new_id, 'status', new_status));
     END LOOP;
 

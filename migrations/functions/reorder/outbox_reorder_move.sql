@@ -7,7 +7,7 @@
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_reorder_move(old_id bigint) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
-    revision CONSTANT integer := (
+    revisions CONSTANT integer := (
         SELECT count(*) FROM outbox_audit AS a
         WHERE a.kind = 'message' AND a.name = old_id::text AND a.action IN ('retry', 'replace'));
     new_id bigint;
@@ -40,11 +40,13 @@ BEGIN
 
     -- After an earlier move, it still has the key from before that, unless it was retried since.
     UPDATE outbox_reordered AS r
-    SET message_id = new_id, key_revision = CASE WHEN revision = 0 THEN r.key_revision END
+    SET message_id = new_id, key_revision = CASE WHEN revisions = 0 THEN r.key_revision END
     WHERE r.message_id = old_id;
-    has_older_key := FOUND AND revision = 0;
+    has_older_key := FOUND AND revisions = 0;
     INSERT INTO outbox_reordered (former_id, message_id, key_revision)
-    VALUES (old_id, new_id, CASE WHEN NOT has_older_key THEN revision END);
+    VALUES (old_id, new_id, CASE WHEN NOT has_older_key THEN revisions END);
+
+    PERFORM outbox_update_key(new_id);
     RETURN new_id;
 END
 $$;

@@ -61,7 +61,7 @@ BEGIN
                            WHERE a.kind = 'message' AND a.name = o.id::text AND a.action = 'reapply' LIMIT 1)
                      THEN 'applied'
                      WHEN (SELECT true FROM outbox_response AS s WHERE (s.message_id, s.kind) = (o.id, 'success') LIMIT 1)
-                          OR o.last_error LIKE 'TransactionEnded:%'
+                          OR o.error_code = 'TransactionEnded'
                      THEN 'unrecorded'
                      WHEN o.status = 'processing' THEN 'in_flight' END AS obstacle
           FROM outbox AS o WHERE o.id = ANY (moved)) AS m

@@ -12,9 +12,8 @@ RETURNS TABLE (id bigint, place bigint, is_late boolean, is_admitted boolean, mu
 LANGUAGE sql STABLE AS $$
     WITH unfinished AS MATERIALIZED (
         SELECT o.id, sent.source, sent.outbox_id, sent.is_replay,
-               o.lease_version = 0 AND o.last_error LIKE '%LateArrival:%' AS arrived_late,
-               o.status = 'dead' AND o.lease_version = 0 AND o.last_error LIKE 'LateArrival:%'
-                   AND o.last_error NOT LIKE '%EscapedContent:%' AS is_only_late,
+               o.lease_version = 0 AND 'LateArrival' = ANY (string_to_array(o.error_code, ',')) AS arrived_late,
+               o.status = 'dead' AND o.lease_version = 0 AND o.error_code = 'LateArrival' AS is_only_late,
                -- An earlier move has cleared first_tried_at.
                o.first_tried_at IS NOT NULL
                    OR (SELECT true FROM outbox_failure AS f WHERE f.message_id = o.id LIMIT 1) AS was_tried

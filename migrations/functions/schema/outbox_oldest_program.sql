@@ -2,7 +2,7 @@
 -- Keep the body in this form.
 --
 -- Execute: public
-CREATE OR REPLACE FUNCTION outbox_oldest_program() RETURNS integer LANGUAGE sql IMMUTABLE AS 'SELECT 18';
+CREATE OR REPLACE FUNCTION outbox_oldest_program() RETURNS integer LANGUAGE sql IMMUTABLE AS 'SELECT 52';
 
 COMMENT ON FUNCTION outbox_oldest_program IS
     'The oldest program that may use this schema, as the schema version that it was built for';

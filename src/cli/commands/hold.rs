@@ -13,7 +13,6 @@ use crate::display::text::{exact_name, one_line};
 use crate::input::values::not_blank;
 use crate::model::target::HoldKind;
 use crate::options::database::DatabaseArgs;
-use crate::store::{Store, StoreError};
 use crate::system::System;
 use crate::transport::Kind;
 use crate::transport::inbox::members;
@@ -58,7 +57,7 @@ async fn hold(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow
     let is_unverified =
         kind == HoldKind::Queue && !needs_no_check && registry::known(&store, kind, name).await?.is_empty();
 
-    let inbox_effect = if is_inbox { Some(effect_on_inbox(&store, name, &recorded).await?) } else { None };
+    let inbox_effect = is_inbox.then(|| effect_on_inbox(name, &recorded));
     let has_unordered = kind == HoldKind::Aggregate && unordered::warn_of_unsent(&store, &[name.to_owned()]).await?;
     if needs_no_check || has_unordered {
         target.hold_in_advance(&store, &by, &reason).await?;
@@ -86,17 +85,12 @@ async fn hold(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow
 }
 
 /// What a hold on one inbox of a direct route stops (P12).
-async fn effect_on_inbox(store: &Store, name: &str, recorded: &[Consumer]) -> Result<String, StoreError> {
+fn effect_on_inbox(name: &str, recorded: &[Consumer]) -> String {
     if let Some(renamed) = recorded.iter().find(|consumer| consumer.next_name.as_deref() == Some(name)) {
         let former = one_line(&renamed.inbox);
-        return Ok(format!("it stops nothing until dispatchers have this name on their route, so hold {former} too"));
+        return format!("it stops nothing until dispatchers have this name on their route, so hold {former} too");
     }
-    let leases = registry::route_leases(store).await?;
-    let mut older_routes = leases.iter().filter(|lease| !lease.knows_debts).flat_map(|lease| lease.routes.values());
-    let others = if older_routes.any(|route| route.iter().any(|route| members(route).any(|it| it == name))) {
-        "Its whole route waits, since a dispatcher before 0.6.0 has it"
-    } else {
-        "Any other inbox of its route continues, and this one is owed those messages"
-    };
-    Ok(format!("only messages already on their way will still reach it. {others}"))
+    "only messages already on their way will still reach it. Any other inbox of its route continues, and this one is \
+     owed those messages"
+        .to_owned()
 }

@@ -356,6 +356,12 @@ pub(super) async fn install_consumer(store: &Store, another: bool, output: Outpu
         );
     }
     schema::migrate_consumer(store).await.context("create the consumer schema")?;
+    if schema::has_legacy_form(store).await.context("look for outbox_consume")? {
+        anyhow::bail!(
+            "outbox_deduplicate is installed, but outbox_consume, which drops late messages, stays until its marks are \
+             assigned: run `outbox consumer assign`, deploy consumers that call outbox_deduplicate, and migrate again"
+        );
+    }
     warn_of_drift(store).await?;
     output.write(&json!({ "consumer": true }), || {
         "the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted TO <role>"

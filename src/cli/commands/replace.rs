@@ -10,7 +10,7 @@ use crate::cli::output::Output;
 use crate::cli::resolve;
 use crate::input::payload::{read_headers, read_payload};
 use crate::input::values::{name, not_blank};
-use crate::operator::repair::Repair;
+use crate::operator::replacement::NewFields;
 use crate::operator::resolution::NewContents;
 use crate::operator::{Action, CallDecision};
 use crate::options::database::DatabaseArgs;
@@ -73,12 +73,12 @@ pub(crate) struct ReplaceArgs {
 /// Resends dead messages with new contents.
 pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let ReplaceArgs { target, payload_file, headers_file, remove_header, reason, consent, by, wait, .. } = args;
-    let repair = Repair {
+    let fields = NewFields {
         aggregate_type: args.set_aggregate_type.as_deref(),
         aggregate_id: args.set_aggregate_id.as_deref(),
         event_type: args.set_event_type.as_deref(),
         is_text: args.text,
-        ..Repair::default()
+        ..NewFields::default()
     };
 
     let payload = payload_file.as_deref().map(read_payload).transpose()?;
@@ -87,12 +87,12 @@ pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: 
         NewContents { payload: payload.as_deref(), headers: headers.as_deref(), without_headers: &remove_header };
 
     let by = by.name();
-    let action = match Action::repair(contents, repair, &by, &reason) {
-        Err(_) if database.is_inbox().await => Action::repair_received(contents, repair, &by, &reason)?,
+    let action = match Action::replace_fields(contents, fields, &by, &reason) {
+        Err(_) if database.is_inbox().await => Action::replace_received(contents, fields, &by, &reason)?,
         action => action?,
     };
 
-    if let Some(name) = repair.aggregate_type
+    if let Some(name) = fields.aggregate_type
         && registry::lease::lacks_route(&database.open().await?, name).await?
     {
         tracing::warn!(aggregate.type = name, "no running dispatcher has a route for the new aggregate type");

@@ -80,7 +80,7 @@ pub(crate) async fn dispatch(
     let giving_up = async {
         tokio::select! {
             Some(()) = OptionFuture::from(lines.as_ref().map(LinePublisher::unread)) => {}
-            why = blocked(&health, setup.settings.config.lease), if drain => obstacle = Some(why),
+            why = blocked(&health, setup.config.lease), if drain => obstacle = Some(why),
             else => std::future::pending().await,
         }
         ending.cancel();

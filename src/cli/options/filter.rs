@@ -11,6 +11,7 @@ use crate::input::values::{Span, bare, name};
 use crate::inspect;
 use crate::inspect::blocked::{self, Blocked, HeadState};
 use crate::inspect::gates::{GateFilter, GateOrder};
+use crate::model::gate_kind::GateKind;
 use crate::model::outcome::without_response;
 use crate::model::target::HoldKind;
 use crate::store::{Store, StoreError};
@@ -97,7 +98,7 @@ impl FilterArgs {
         let Some(typed) = &self.cause else { return Ok(None) };
         let heads = blocked::select(store, &GateFilter::default(), true).await?;
         let known: BTreeSet<_> = heads.iter().map(|head| &*head.cause).collect();
-        if known.iter().any(|cause| cause.is(typed)) {
+        if GateKind::from_code(typed).is_some() || known.iter().any(|cause| cause.is(typed)) {
             return Ok(None);
         }
 

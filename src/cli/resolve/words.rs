@@ -8,7 +8,7 @@ use crate::operator::resolution::{Answer, NewContents};
 pub(crate) const fn past(resolution: Answer<'_>) -> &'static str {
     match resolution {
         Answer::Retry => "retried",
-        Answer::Replace(_) | Answer::ReplaceContents(_) => "replaced",
+        Answer::Replace(_) => "replaced",
         Answer::Skip => "skipped",
     }
 }
@@ -27,9 +27,7 @@ pub(crate) const fn new(resolution: Answer<'_>) -> &'static str {
 pub(crate) const fn outcome(resolution: Answer<'_>) -> &'static str {
     match resolution {
         Answer::Retry => "is retried: it is pending with its attempts reset, and will fail again if the cause persists",
-        Answer::Replace(_) | Answer::ReplaceContents(_) => {
-            "is replaced: it is pending with its attempts reset; the previous contents are archived"
-        }
+        Answer::Replace(_) => "is replaced: it is pending with its attempts reset; the previous contents are archived",
         Answer::Skip => "is skipped, its aggregate continues",
     }
 }
@@ -46,15 +44,11 @@ pub(crate) fn question(resolution: Answer<'_>, count: usize, state: &str, includ
 
     match resolution {
         Answer::Retry => format!("this sends {what}, again"),
-        Answer::ReplaceContents(NewContents {
-            payload: None,
-            headers: None,
-            without_headers: without_headers @ [_, ..],
-        }) => {
+        Answer::Replace(NewContents { payload: None, headers: None, without_headers: without_headers @ [_, ..] }) => {
             let names: Vec<_> = without_headers.iter().map(|name| format!("`{}`", one_line(name))).collect();
             format!("this sends {what}, each without the header {}", names.join(", "))
         }
-        Answer::Replace(_) | Answer::ReplaceContents(_) => {
+        Answer::Replace(_) => {
             format!("this sends {what}, each with the same new {}", new(resolution))
         }
         Answer::Skip => {

@@ -183,7 +183,7 @@ fn obstacle(live: &Live, head: &Row, wait: Option<&Wait>) -> Markup {
             html! { (name(&hold.held_by)) " holds its " (hold.kind) ": " (quote(&hold.reason)) },
         ),
         (None, Some(error)) => {
-            let (tone, state) = after_error(error);
+            let (tone, state) = after_error(head);
             (tone, state, quote(error))
         }
         (None, None) if head.available_at > live.now() => {

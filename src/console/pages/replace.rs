@@ -34,7 +34,7 @@ use crate::input::values::bare;
 use crate::message::MessageId;
 use crate::model::gate_kind::GateKind;
 use crate::operator::overrides::overrides;
-use crate::operator::repair::Repair;
+use crate::operator::replacement::NewFields;
 use crate::operator::resolution::NewContents;
 use crate::operator::{self, Action, CallDecision, OperatorError, OverridableGate, Preview, Viewed};
 use crate::store::StoreError;
@@ -130,7 +130,7 @@ impl Form {
     fn digest(&self) -> String {
         digest(&format!(
             "{:?}",
-            (self.edited(), self.repair(), self.out_of_order, self.call, self.not_delivered, &self.overridden)
+            (self.edited(), self.fields(), self.out_of_order, self.call, self.not_delivered, &self.overridden)
         ))
     }
 
@@ -147,12 +147,12 @@ impl Form {
         Vec::from_iter((self.binary && !has_binary_header(&self.headers)).then(|| BINARY_HEADER.to_owned()))
     }
 
-    fn repair(&self) -> Repair<'_> {
-        let mut repair = Repair::default();
-        [repair.aggregate_type, repair.aggregate_id, repair.event_type] =
+    fn fields(&self) -> NewFields<'_> {
+        let mut fields = NewFields::default();
+        [fields.aggregate_type, fields.aggregate_id, fields.event_type] =
             self.names().map(|(_, name)| Some(name).filter(|name| !name.is_empty()));
-        repair.is_text = self.text;
-        repair
+        fields.is_text = self.text;
+        fields
     }
 
     fn names(&self) -> [(&'static str, &str); 3] {
@@ -305,7 +305,7 @@ async fn validate<'a>(
     contents: NewContents<'a>,
     applies_again: bool,
 ) -> Result<(Action<'a>, Preview), Failure> {
-    if contents == NewContents::default() && form.repair() == Repair::default() {
+    if contents == NewContents::default() && form.fields() == NewFields::default() {
         let text = "Nothing was edited. To send it unchanged, retry it.";
         return Err(Failure::new(StatusCode::UNPROCESSABLE_ENTITY, text));
     }
@@ -313,8 +313,8 @@ async fn validate<'a>(
         check_headers(headers).map_err(|cause| Failure::new(StatusCode::UNPROCESSABLE_ENTITY, cause))?;
     }
     let build: fn(_, _, _, _) -> Result<_, OperatorError> =
-        if live.is_inbox { Action::repair_received } else { Action::repair };
-    let action = build(contents, form.repair(), user.name.as_str(), extract::reason(&form.reason)?)?;
+        if live.is_inbox { Action::replace_received } else { Action::replace_fields };
+    let action = build(contents, form.fields(), user.name.as_str(), extract::reason(&form.reason)?)?;
     let action = if applies_again { action.applying_again() } else { action };
     let action = if form.out_of_order { action.allowing_out_of_order() } else { action };
     let action = if form.not_delivered { action.confirming_not_delivered() } else { action };

@@ -323,7 +323,7 @@ pub(super) async fn apply(live: &Live, seen: &Seen, action: Action<'_>) -> Resul
     let outcome = match action.resolution() {
         Answer::Skip => "skipped",
         Answer::Retry => "retried",
-        Answer::Replace(_) | Answer::ReplaceContents(_) => "replaced",
+        Answer::Replace(_) => "replaced",
     };
     Ok(Redirect::to(&format!("{}&done={outcome}", message_href(&live.name, id))))
 }

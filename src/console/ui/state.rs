@@ -13,7 +13,7 @@ use crate::inspect::behind::OwedMessages;
 use crate::inspect::blocked::HeadState;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
-use crate::model::outcome::{reads_as_deferral, reads_as_outage};
+use crate::model::error_code::ErrorCode;
 
 const BRIEF_CHARS: usize = 160;
 
@@ -32,7 +32,7 @@ pub(crate) fn state(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup
         Status::Pending if row.waits_behind.is_some() => (Tone::Neutral, "Waiting"),
         Status::Pending if row.held.is_some() => (Tone::Warning, "Held"),
         Status::Pending => match row.last_error.as_deref() {
-            Some(error) => after_error(error),
+            Some(_) => after_error(row),
             None if row.available_at <= live.now() => (Tone::Neutral, "Due"),
             None => (Tone::Neutral, "Scheduled"),
         },
@@ -40,14 +40,12 @@ pub(crate) fn state(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup
     chip(tone, label)
 }
 
-/// The state of a pending head with this stored error, by the words of the page of causes.
-pub(crate) fn after_error(error: &str) -> (Tone, &'static str) {
-    if reads_as_deferral(error) {
-        (tone(HeadState::Deferred), "Deferred")
-    } else if reads_as_outage(error) {
-        (tone(HeadState::Outage), "Outage")
-    } else {
-        (tone(HeadState::Failing), "Failing")
+/// The state of a pending head that has an error, by the words of the page of causes.
+pub(crate) fn after_error(head: &Row) -> (Tone, &'static str) {
+    match ErrorCode::parse(head.error_code.as_deref()) {
+        Some(ErrorCode::Deferred) => (tone(HeadState::Deferred), "Deferred"),
+        Some(ErrorCode::Unavailable) => (tone(HeadState::Outage), "Outage"),
+        _ => (tone(HeadState::Failing), "Failing"),
     }
 }
 

@@ -25,8 +25,8 @@ use crate::dispatcher::destination::policy::TypeSet;
 use crate::dispatcher::destination::retries::EventTypes;
 use crate::dispatcher::lag::{Lag, LagSighting};
 use crate::link::Linker;
-use crate::message::{FAILED_TRIES_HEADER, Message, MessageId};
-use crate::model::crash;
+use crate::message::{Message, MessageId};
+use crate::model::outcome::MAX_CRASHES;
 use crate::model::server::ServerStart;
 use crate::store::bounds::Bounds;
 use crate::store::{Position, Session, StoreError, failed, statement};
@@ -57,6 +57,9 @@ macro_rules! message {
                 first_tried: row.first_tried.map(since),
                 created_at: row.created_at?,
                 age: since(row.age?),
+                key_id: row.key_id,
+                revision: row.revision?,
+                failed_tries: None,
             })
             .map($crate::message::Message::decoded)
         })()
@@ -177,8 +180,7 @@ pub(crate) async fn extend(
     complete(session, rows.into_iter().filter_map(|row| message!(row)).collect(), options).await
 }
 
-/// Sorts claimed messages by aggregate and id, and adds revisions. Those match the payloads, because
-/// an operator cannot retry or replace a leased message.
+/// Sorts claimed messages by aggregate and id, and completes them for their destinations.
 async fn complete(
     session: &mut Session,
     mut messages: Vec<Message>,
@@ -187,22 +189,8 @@ async fn complete(
     messages.sort_by(|one, other| (&one.aggregate_id, one.id).cmp(&(&other.aggregate_id, other.id)));
     add_tries(session, &mut messages, options).await?;
 
-    let recorded: Vec<_> = messages.iter_mut().filter(|message| options.recorded.contains(message)).collect();
-    if recorded.is_empty() {
-        return Ok(messages);
-    }
-    let ids: Vec<_> = recorded.iter().map(|message| message.id).collect();
-    let mut connection = session.connection("claim").await?;
-    let rows = sqlx::query_file!("src/dispatcher/sql/revisions.sql", &ids)
-        .fetch_all(session.executor(&mut connection))
-        .await
-        .map_err(failed("read revisions"))?;
-    session.keep(connection);
-
-    let keys: HashMap<_, _> = rows.into_iter().map(|row| (row.id, (row.former_id, row.revision))).collect();
-    for message in recorded {
-        let (former_id, revision) = keys.get(&message.id).copied().unwrap_or_default();
-        message.set_key(former_id, (revision > 0).then_some(revision));
+    for message in messages.iter_mut().filter(|message| !options.recorded.contains(message)) {
+        (message.key_id, message.revision) = (None, 0);
     }
     Ok(messages)
 }
@@ -216,18 +204,18 @@ async fn add_tries(session: &mut Session, messages: &mut [Message], options: &Cl
     let (ids, times): (Vec<_>, Vec<_>) =
         messages.iter().filter(may_have_tries).map(|it| (it.id, it.created_at)).unzip();
 
-    let mut failed_tries = HashMap::new();
-    if !ids.is_empty() {
-        let mut connection = session.connection("claim").await?;
-        let query = sqlx::query_file!("src/dispatcher/sql/tries.sql", &ids, &times);
-        let rows = query.fetch_all(session.executor(&mut connection)).await.map_err(failed("read earlier tries"))?;
-        session.keep(connection);
-        failed_tries.extend(rows.into_iter().map(|row| (row.id, row.failed_tries.to_string())));
+    if ids.is_empty() {
+        return Ok(());
     }
 
-    // A stored header of this name is the producer's, and is not trusted.
-    for message in messages.iter_mut().filter(|message| options.in_process.contains(message)) {
-        message.set_header(FAILED_TRIES_HEADER, failed_tries.get(&message.id).map(String::as_str));
+    let mut connection = session.connection("claim").await?;
+    let query = sqlx::query_file!("src/dispatcher/sql/tries.sql", &ids, &times);
+    let rows = query.fetch_all(session.executor(&mut connection)).await.map_err(failed("read earlier tries"))?;
+    session.keep(connection);
+
+    let failed_tries: HashMap<_, _> = rows.into_iter().map(|row| (row.id, count(row.failed_tries))).collect();
+    for message in messages {
+        message.failed_tries = failed_tries.get(&message.id).copied();
     }
     Ok(())
 }
@@ -416,20 +404,11 @@ impl<'c> ClaimInProgress<'c> {
     }
 
     async fn release_expired(&mut self, types: &TypeSet) -> Result<(), StoreError> {
-        let errors = crash::expiry_errors();
         let front = self.bounds.fronts.leased;
-        sqlx::query_file!(
-            "src/dispatcher/sql/release_expired.sql",
-            types.names(),
-            front,
-            &errors,
-            crash::ALONE,
-            crash::STOPPING,
-            crash::interrupted_error()
-        )
-        .execute(self.session.executor(self.connection))
-        .await
-        .map_err(failed("claim"))?;
+        sqlx::query_file!("src/dispatcher/sql/release_expired.sql", types.names(), front, MAX_CRASHES)
+            .execute(self.session.executor(self.connection))
+            .await
+            .map_err(failed("claim"))?;
         Ok(())
     }
 

@@ -26,7 +26,7 @@ use super::retries::CallResult;
 use crate::message::{Message, MessageId};
 use crate::model::backoff::Backoff;
 use crate::model::outcome::{Outcome, Trouble};
-use crate::model::reply::Reply;
+use crate::model::publish_error::{Origin, PublishError};
 
 /// This many failures in a row suggest an outage.
 const SEVERAL: usize = 3;
@@ -163,7 +163,7 @@ pub(super) struct Judgement {
 /// An ambiguous failure.
 struct AmbiguousFailure {
     trouble: Trouble,
-    error: String,
+    error: PublishError,
     suggests: Culprit,
     /// The handler has run, and its code has failed.
     is_own_error: bool,
@@ -246,21 +246,11 @@ impl Attribution {
     }
 
     /// Attributes each failure of a request.
-    pub(super) fn judge(
-        &mut self,
-        sent: &[Message],
-        outcomes: Vec<Outcome>,
-        replies: &[Reply],
-        call: FinishedRequest,
-    ) -> Judgement {
-        let tried = outcomes.iter().filter(|outcome| **outcome != Outcome::Untried).count().max(1) as u32;
+    pub(super) fn judge(&mut self, sent: &[Message], outcomes: Vec<Outcome>, call: FinishedRequest) -> Judgement {
+        let tried = outcomes.iter().filter(|outcome| !outcome.is_unsent()).count().max(1) as u32;
         let has_success = outcomes.iter().any(Outcome::is_published);
-        let classified: Vec<_> = sent
-            .iter()
-            .zip(outcomes)
-            .zip(replies)
-            .map(|((message, outcome), reply)| self.classify(message, outcome, *reply))
-            .collect();
+        let classified: Vec<_> =
+            sent.iter().zip(outcomes).map(|(message, outcome)| self.classify(message, outcome)).collect();
         let results: Vec<_> = classified.iter().map(|classified| self.result_of(classified)).collect();
         let has_failure = classified.iter().any(Result::is_err);
 
@@ -326,10 +316,11 @@ impl Attribution {
     }
 
     /// `Err` if the outcome does not show who caused it.
-    fn classify(&self, message: &Message, outcome: Outcome, reply: Reply) -> Result<Outcome, AmbiguousFailure> {
+    fn classify(&self, message: &Message, outcome: Outcome) -> Result<Outcome, AmbiguousFailure> {
+        let origin = outcome.origin();
         let is_own_error = match outcome {
             Outcome::TimedOut { .. } => self.rules.owns_timeouts,
-            Outcome::Backoff { .. } => matches!(reply, Reply::FromHandler | Reply::FromSecondStep | Reply::None),
+            Outcome::Backoff { .. } => matches!(origin, Origin::Handler | Origin::SecondStep | Origin::Unknown),
             Outcome::Defer { .. } => true,
             _ => false,
         };
@@ -339,12 +330,14 @@ impl Attribution {
             outcome if self.rules.ambiguous == Ambiguous::Timeouts => return Ok(outcome),
             Outcome::Backoff { error } | Outcome::Unclassified { error } => (Trouble::Internal, error, Culprit::Either),
             // It may have aged in an outage, so age alone must not make it dead.
-            Outcome::Defer { reason, .. } if message.age >= self.max_defer_age => {
-                (Trouble::Internal, format!("deferred past the maximum age: {reason}"), Culprit::Either)
-            }
+            Outcome::Defer { reason, .. } if message.age >= self.max_defer_age => (
+                Trouble::Internal,
+                reason.with_text(format!("deferred past the maximum age: {reason}")),
+                Culprit::Either,
+            ),
             Outcome::Unavailable { trouble, error } if ![Trouble::Throttled, Trouble::Network].contains(&trouble) => {
                 let suggests = match trouble {
-                    _ if matches!(reply, Reply::Pause | Reply::NoConnection) => Culprit::NeverMessage,
+                    _ if matches!(origin, Origin::Pause | Origin::NoConnection) => Culprit::NeverMessage,
                     Trouble::Access | Trouble::Queue | Trouble::Timeout => Culprit::Either,
                     _ => Culprit::Destination,
                 };
@@ -357,7 +350,7 @@ impl Attribution {
 
     fn result_of(&self, classified: &Result<Outcome, AmbiguousFailure>) -> CallResult {
         match classified {
-            Ok(Outcome::Published { .. }) => CallResult::Success,
+            Ok(outcome) if outcome.is_published() => CallResult::Success,
             Ok(Outcome::Defer { .. }) if self.rules.ambiguous == Ambiguous::Failures => CallResult::Deferral,
             Err(AmbiguousFailure { is_own_error: true, .. }) => CallResult::OwnError,
             Ok(_) | Err(_) => CallResult::Other,
@@ -368,7 +361,7 @@ impl Attribution {
     fn signal(&mut self, id: MessageId, outcome: &Outcome, is_down: bool) -> BreakerSignal {
         let is_trusted = self.rules.ambiguous == Ambiguous::Timeouts;
         let signal = match outcome {
-            Outcome::Published { .. } => BreakerSignal::Success,
+            _ if outcome.is_published() => BreakerSignal::Success,
             // The broker responded about this very message. A permanent error may be our own.
             Outcome::Backoff { .. } | Outcome::Defer { .. } if is_trusted => BreakerSignal::Success,
             Outcome::Unavailable { trouble: Trouble::Throttled, .. } if self.is_throttled_again(id) && !is_down => {
@@ -474,7 +467,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn timeout() -> Outcome {
-        Outcome::TimedOut { error: String::new() }
+        Outcome::TimedOut { error: "".into() }
     }
 
     /// Each step takes a second.
@@ -504,12 +497,8 @@ mod tests {
         fn end(&mut self, call: FinishedRequest, ids: &[MessageId], attempts: i32, outcome: Outcome) -> &'static str {
             self.1 += SECOND;
             let sent: Vec<_> = ids.iter().map(|id| Message { attempts, ..claimed_message("a", *id).message }).collect();
-            let Judgement { outcomes, destination, retries, .. } = self.0.judge(
-                &sent,
-                vec![outcome; ids.len()],
-                &vec![Reply::None; ids.len()],
-                FinishedRequest { ended: self.1, ..call },
-            );
+            let Judgement { outcomes, destination, retries, .. } =
+                self.0.judge(&sent, vec![outcome; ids.len()], FinishedRequest { ended: self.1, ..call });
             match (&outcomes[0], destination, retries) {
                 (Outcome::Backoff { .. }, ..) => "message",
                 (_, BreakerSignal::Failure(_), _) | (.., BreakerSignal::Failure(_)) => "destination",
@@ -519,7 +508,7 @@ mod tests {
 
         fn fail(&mut self, id: MessageId, attempts: i32) -> &'static str {
             let call = self.start();
-            self.end(call, &[id], attempts, Outcome::Backoff { error: String::new() })
+            self.end(call, &[id], attempts, Outcome::Backoff { error: "".into() })
         }
 
         fn hang(&mut self, ids: &[MessageId]) -> &'static str {

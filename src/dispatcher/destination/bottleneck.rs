@@ -58,7 +58,7 @@ impl FailureRun {
     pub(super) fn note(&mut self, outcomes: &[Outcome], now: Instant) {
         if outcomes.iter().any(Outcome::is_published) {
             *self = Self::default();
-        } else if outcomes.iter().any(|outcome| *outcome != Outcome::Untried) {
+        } else if outcomes.iter().any(|outcome| !outcome.is_unsent()) {
             let first = self.first_and_last.map_or(now, |(first, _)| first);
             *self = Self { calls: self.calls + 1, first_and_last: Some((first, now)) };
         }

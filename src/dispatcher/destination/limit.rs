@@ -28,7 +28,7 @@ use tokio::time::Instant;
 
 use crate::model::bottleneck::DecreaseCause;
 use crate::model::outcome::{Outcome, Trouble};
-use crate::model::reply::Reply;
+use crate::model::publish_error::Origin;
 
 const INITIAL_LIMIT: usize = 4;
 
@@ -99,8 +99,8 @@ pub(super) enum RequestEnding {
 impl RequestEnding {
     /// A function in this process has no gateway, and its wait for a pool is an outage. So with
     /// `is_in_process`, its own error is no sign of overload, however long it took.
-    pub(super) fn of(outcomes: &[Outcome], replies: &[Reply], is_in_process: bool) -> Self {
-        let mut tried = outcomes.iter().filter(|outcome| **outcome != Outcome::Untried);
+    pub(super) fn of(outcomes: &[Outcome], is_in_process: bool) -> Self {
+        let mut tried = outcomes.iter().filter(|outcome| !outcome.is_unsent());
         if outcomes.iter().any(|outcome| matches!(outcome, Outcome::TimedOut { .. })) {
             return Self::TimedOut;
         }
@@ -108,9 +108,10 @@ impl RequestEnding {
         if outcomes.iter().any(Outcome::is_published) {
             return Self::Applied(tried.count() as u32);
         }
+        let origin = outcomes.first().map(Outcome::origin);
         match tried.next() {
-            _ if replies.first() == Some(&Reply::ServiceUnavailable) => Self::Refused,
-            _ if replies.first() == Some(&Reply::NoConnection) => Self::NoConnection,
+            _ if origin == Some(Origin::ServiceUnavailable) => Self::Refused,
+            _ if origin == Some(Origin::NoConnection) => Self::NoConnection,
             Some(Outcome::Unavailable { trouble: Trouble::Throttled, .. }) => Self::Other,
             Some(Outcome::Backoff { .. }) if is_in_process => Self::Other,
             Some(Outcome::Backoff { .. } | Outcome::Unavailable { .. }) => Self::Failed,

@@ -20,8 +20,8 @@ use std::time::Duration;
 use super::attribution::{Ambiguous, AttributionRules};
 use crate::inbox::handler;
 use crate::message::Message;
-use crate::model::outcome::{ErrorCode, Outcome, Patience, Trouble, Verdict};
-use crate::model::reply::Reply;
+use crate::model::error_code::ErrorCode;
+use crate::model::outcome::{Outcome, Patience, Trouble, Verdict};
 use crate::publisher::{Destination, Publisher, SelectedEventType};
 
 const MAX_GATHER: Duration = Duration::from_millis(15);
@@ -73,7 +73,7 @@ pub(crate) enum Concurrency {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetryRules {
     /// Its last argument is the maximum delay after a failure of the destination.
-    pub(crate) verdict: fn(&Patience, &Message, Outcome, Reply, Duration) -> Option<Verdict>,
+    pub(crate) verdict: fn(&Patience, &Message, Outcome, Duration) -> Option<Verdict>,
     /// Stored with every failure that is retried, except a deferral. `None`: the outcome decides.
     pub(crate) error_code: Option<ErrorCode>,
     /// A throttled message waits first in line, which saves a release and a claim. That is wrong
@@ -120,11 +120,7 @@ impl Policy {
             corroborates_outages: false,
             owns_timeouts: false,
         },
-        retry: RetryRules {
-            verdict: |patience, message, outcome, _, wait| patience.verdict(message, outcome, wait),
-            error_code: None,
-            keeps_throttled: true,
-        },
+        retry: RetryRules { verdict: Patience::verdict, error_code: None, keeps_throttled: true },
         expiry: Expiry::SpendsAttempt,
         prefetch: Prefetch::Capacity,
         identity: Identity::Windowed,
@@ -142,9 +138,7 @@ impl Policy {
             owns_timeouts: false,
         },
         retry: RetryRules {
-            verdict: |patience, message, outcome, reply, wait| {
-                patience.handler_verdict(message, outcome, reply == Reply::InvalidPayload, wait)
-            },
+            verdict: Patience::handler_verdict,
             error_code: Some(ErrorCode::HandlerFailed),
             keeps_throttled: false,
         },
@@ -183,15 +177,9 @@ impl Policy {
 }
 
 /// A throttled call needs no growing delay, since its whole event type pauses.
-fn call_verdict(
-    patience: &Patience,
-    message: &Message,
-    outcome: Outcome,
-    reply: Reply,
-    wait: Duration,
-) -> Option<Verdict> {
+fn call_verdict(patience: &Patience, message: &Message, outcome: Outcome, wait: Duration) -> Option<Verdict> {
     let is_throttled = matches!(outcome, Outcome::Unavailable { trouble: Trouble::Throttled, .. });
-    let mut verdict = (Policy::HANDLER.retry.verdict)(patience, message, outcome, reply, wait)?;
+    let mut verdict = patience.handler_verdict(message, outcome, wait)?;
     if let Verdict::Defer { delay, .. } = &mut verdict
         && is_throttled
     {

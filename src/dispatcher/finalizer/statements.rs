@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::message::{Message, MessageId};
+use crate::model::error_code::ErrorCode;
 use crate::model::fingerprint::Fingerprint;
-use crate::model::outcome::{ErrorCode, Verdict};
+use crate::model::outcome::Verdict;
 use crate::model::server::ServerStart;
 use crate::store::{Session, StoreError, failed, statement};
 

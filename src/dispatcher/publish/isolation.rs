@@ -30,9 +30,8 @@ use crate::dispatcher::destination::PublishTarget;
 use crate::dispatcher::shared::SharedState;
 use crate::message::{Message, MessageId};
 use crate::model::config::{DispatcherConfig, FINALIZE_MARGIN};
-use crate::model::crash;
-use crate::model::outcome::Outcome;
-use crate::model::reply::Reply;
+use crate::model::outcome::{MAX_CRASHES, Outcome};
+use crate::model::publish_error::Origin;
 use crate::store::{Store, StoreError, failed};
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::telemetry::scope;
@@ -44,16 +43,17 @@ static CALLS: RwLock<()> = RwLock::const_new(());
 /// Suspects queue here, so that other calls get a turn between any two of them.
 static SUSPECTS: Mutex<()> = Mutex::const_new(());
 
-/// Two leases have expired before this one at the earliest.
-const FIRST_SUSPECT_LEASE: i64 = 3;
+/// A message is a suspect once so many of its leases have expired in a row.
+const SUSPECT_AFTER_EXPIRIES: i16 = 2;
+
+const CRASHED: &str = "Crashed: the process died three times while only this message's function was running, and \
+    other messages succeeded in between: look for a stack overflow, an abort or a lack of memory";
 
 /// A new dispatcher calls no suspect for this long, unless it has applied a message.
 const HEAD_START: Duration = Duration::from_secs(5);
 
 /// Meanwhile, a suspect gives up its request slot after this, and is claimed again.
 const YIELD_AFTER: Duration = Duration::from_millis(250);
-
-type Results = Vec<(Outcome, Reply)>;
 
 /// Decides when the requests of one dispatcher may call a function.
 pub(super) struct Isolation {
@@ -102,7 +102,7 @@ impl Isolation {
         if ids.is_empty() {
             return;
         }
-        let mark = sqlx::query_file!("src/dispatcher/sql/mark_stopping.sql", &ids, &lease_versions, crash::STOPPING);
+        let mark = sqlx::query_file!("src/dispatcher/sql/mark_stopping.sql", &ids, &lease_versions);
         if let Err(error) = mark.execute(self.store.executor()).await.map_err(failed("mark a shutdown")) {
             self.report(&error);
         }
@@ -114,8 +114,8 @@ impl Isolation {
         target: &PublishTarget,
         messages: &[Message],
         start_by: Instant,
-        request: impl Future<Output = Results>,
-    ) -> Results {
+        request: impl Future<Output = Vec<Outcome>>,
+    ) -> Vec<Outcome> {
         if !target.policy.is_in_process() {
             return request.await;
         }
@@ -141,17 +141,15 @@ impl Isolation {
         target: &PublishTarget,
         messages: &[Message],
         start_by: Instant,
-        request: impl Future<Output = Results>,
-    ) -> Results {
+        request: impl Future<Output = Vec<Outcome>>,
+    ) -> Vec<Outcome> {
         // A message that was tried before has a request of its own.
         if let [message] = messages
             && message.first_tried.is_some()
-            && message.lease_version >= FIRST_SUSPECT_LEASE
+            && message.lease_version > i64::from(SUSPECT_AFTER_EXPIRIES)
         {
             match self.deaths(message).await {
-                Some(crash::MAX_DEATHS) => {
-                    return vec![(Outcome::Permanent { error: crash::CRASHED.to_owned() }, Reply::FromHandler)];
-                }
+                Some(MAX_CRASHES) => return vec![Outcome::Permanent { error: Origin::Crashed.error(CRASHED) }],
                 Some(_) if self.lets_others_go_first() => {
                     tokio::time::sleep(YIELD_AFTER).await;
                     return withheld(1);
@@ -169,7 +167,7 @@ impl Isolation {
         let Some(_shared) = shared else { return withheld(messages.len()) };
         let results = request.await;
 
-        let mut recorded = messages.iter().zip(&results).filter(|(_, (_, reply))| *reply == Reply::Recorded);
+        let mut recorded = messages.iter().zip(&results).filter(|(_, outcome)| **outcome == Outcome::Applied);
         if recorded.any(|(message, _)| !self.ignored_types.contains(&message.event_type)) {
             self.has_applied.store(true, Ordering::Relaxed);
         }
@@ -184,10 +182,10 @@ impl Isolation {
         &self,
         target: &PublishTarget,
         suspect: &Message,
-        deaths: usize,
+        deaths: i16,
         start_by: Instant,
-        request: impl Future<Output = Results>,
-    ) -> Results {
+        request: impl Future<Output = Vec<Outcome>>,
+    ) -> Vec<Outcome> {
         let Some(turn) = self.wait_until(start_by, SUSPECTS.lock()).await else { return withheld(1) };
 
         // A function that blocks its thread outlasts its timeout. The suspect then runs beside it, unmarked.
@@ -250,10 +248,10 @@ impl Isolation {
     }
 
     /// The deaths that count against a suspect. `None` for any other message, and if that is unknown.
-    async fn deaths(&self, message: &Message) -> Option<usize> {
-        let query = sqlx::query_file_scalar!("src/dispatcher/sql/unapplied_error.sql", message.id);
-        let error = query.fetch_optional(self.store.executor()).await.map_err(failed("read a message's crashes"));
-        crash::deaths(&error.inspect_err(|error| self.report(error)).ok()??)
+    async fn deaths(&self, message: &Message) -> Option<i16> {
+        let query = sqlx::query_file_scalar!("src/dispatcher/sql/crashes.sql", message.id, SUSPECT_AFTER_EXPIRIES);
+        let crashes = query.fetch_optional(self.store.executor()).await.map_err(failed("read a message's crashes"));
+        crashes.inspect_err(|error| self.report(error)).ok()?
     }
 
     /// Renews the suspect's lease, and marks it if a death would count. Returns `false` if it is lost.
@@ -264,7 +262,7 @@ impl Isolation {
             suspect.lease_version,
             self.config.lease.as_secs_f64(),
             target.route_types.names(),
-            if is_alone { crash::ALONE } else { "" },
+            is_alone,
             &self.ignored_types
         );
         let renewed = renewed.execute(self.store.executor()).await.map_err(failed("begin a call alone"))?;
@@ -285,11 +283,11 @@ async fn end_call(
     call_ended: oneshot::Receiver<()>,
 ) -> Result<(), StoreError> {
     let _either = timeout(longest_call, call_ended).await;
-    let unmark = sqlx::query_file!("src/dispatcher/sql/alone_end.sql", id, lease_version, crash::ALONE);
+    let unmark = sqlx::query_file!("src/dispatcher/sql/alone_end.sql", id, lease_version);
     unmark.execute(store.executor()).await.map(drop).map_err(failed("end a call alone"))
 }
 
 /// These messages are released, which keeps their count.
-fn withheld(messages: usize) -> Results {
-    vec![(Outcome::Untried, Reply::Withheld); messages]
+fn withheld(messages: usize) -> Vec<Outcome> {
+    vec![Outcome::Withheld; messages]
 }

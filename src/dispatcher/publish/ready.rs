@@ -452,7 +452,7 @@ mod tests {
         for base in [0, 10, 20, 30] {
             ready.push(&queue, lane_of_three(base));
         }
-        respond(&queue, 21, Outcome::TimedOut { error: String::new() });
+        respond(&queue, 21, Outcome::TimedOut { error: "".into() });
         let requests: Vec<_> = std::iter::from_fn(|| taken(&mut ready, SendAccess::Concurrency(9))).collect();
         assert_eq!(requests, [vec![1, 2, 3, 11, 12, 13], vec![21], vec![31, 32, 33]]);
     }

@@ -12,7 +12,6 @@ use crate::dispatcher::destination::{PublishTarget, RequestStart};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
-use crate::model::reply::Reply;
 use crate::model::server::ServerStart;
 use crate::publisher::{Limits, Publisher};
 use crate::telemetry::span::Span;
@@ -28,31 +27,29 @@ pub(super) struct EndedRequest {
     pub(super) spans: Vec<Span>,
     /// One for each of `sent`.
     pub(super) outcomes: Vec<Outcome>,
-    /// One for each of `sent`.
-    pub(super) replies: Vec<Reply>,
 }
 
 /// Awaits a request. Returns one outcome per message, in order, whatever the publisher does.
 pub(super) async fn send(
-    publishing: impl Future<Output = Vec<(Outcome, Reply)>>,
+    publishing: impl Future<Output = Vec<Outcome>>,
     messages: &[Message],
     timeout: Duration,
-) -> Vec<(Outcome, Reply)> {
+) -> Vec<Outcome> {
     // Includes the timeout, since a future can also panic when it is dropped.
     let publish = AssertUnwindSafe(async { tokio::time::timeout(timeout, publishing).await });
     let outcome = match publish.catch_unwind().await {
         Ok(Ok(outcomes)) if outcomes.len() == messages.len() => return outcomes,
         Ok(Ok(outcomes)) => {
             let error = format!("the publisher returned {} outcomes for {} messages", outcomes.len(), messages.len());
-            Outcome::Unclassified { error }
+            Outcome::Unclassified { error: error.into() }
         }
         Ok(Err(_elapsed)) => {
             let timeout = humantime::format_duration(timeout);
-            Outcome::TimedOut { error: format!("no response within the publish timeout of {timeout}") }
+            Outcome::TimedOut { error: format!("no response within the publish timeout of {timeout}").into() }
         }
         Err(_panic) => Outcome::Unclassified { error: "the publisher panicked".into() },
     };
-    vec![(outcome, Reply::None); messages.len()]
+    vec![outcome; messages.len()]
 }
 
 /// The request's result as a metric label.
@@ -107,12 +104,12 @@ impl ShareInFlight {
     /// Takes its own outcomes from the front of a request's, and returns the lane.
     pub(super) fn with_outcomes(
         self,
-        responses: &mut impl Iterator<Item = (Message, (Outcome, Reply))>,
+        responses: &mut impl Iterator<Item = (Message, Outcome)>,
     ) -> (Vec<TriedMessage>, Lane) {
         let own = responses.by_ref().take(self.permits.len());
         let tried = own
             .zip(self.permits)
-            .map(|((message, (outcome, reply)), permit)| TriedMessage { message, permit, outcome, reply })
+            .map(|((message, outcome), permit)| TriedMessage { message, permit, outcome })
             .collect();
         (tried, self.lane)
     }
@@ -124,7 +121,6 @@ pub(super) struct TriedMessage {
     pub(super) message: Message,
     pub(super) permit: CapacityPermit,
     pub(super) outcome: Outcome,
-    pub(super) reply: Reply,
 }
 
 impl TriedMessage {
@@ -230,7 +226,7 @@ mod tests {
     async fn only_an_accepted_message_is_published() {
         for (outcome, is_published) in [(Outcome::published(), true), (Outcome::Untried, false)] {
             let ClaimedMessage { message, permit } = claimed_message("order-1", 1);
-            assert_eq!(TriedMessage { message, permit, outcome, reply: Reply::None }.is_published(), is_published);
+            assert_eq!(TriedMessage { message, permit, outcome }.is_published(), is_published);
         }
     }
 
@@ -273,14 +269,14 @@ mod tests {
         let rests: Vec<_> = shares.into_iter().map(|share| share.take_into(&mut request)).collect();
         assert_eq!(request.iter().map(|message| message.id).collect::<Vec<_>>(), [1, 2, 11, 21, 22]);
         let mut responses = request.into_iter().map(|message| {
-            let error = message.id.to_string();
-            (message, (Outcome::Backoff { error }, Reply::None))
+            let error = message.id.to_string().into();
+            (message, Outcome::Backoff { error })
         });
         let met = rests.into_iter().map(|rest| {
             let (tried, lane) = rest.with_outcomes(&mut responses);
             let ids: Vec<_> = tried.iter().map(|tried| tried.message.id).collect();
             for TriedMessage { message, outcome, .. } in tried {
-                assert_eq!(outcome, Outcome::Backoff { error: message.id.to_string() });
+                assert_eq!(outcome, Outcome::Backoff { error: message.id.to_string().into() });
             }
             (ids, lane.into_untried().map(|claimed| claimed.message.id).collect::<Vec<_>>())
         });

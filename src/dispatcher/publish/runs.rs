@@ -1,6 +1,6 @@
 //! The rules for a request with runs: how large it is, and what a failure in it proves. No I/O.
 //!
-//! An inbox stores a request in one transaction, and so do the packages of 0.5.0 with a run. Its
+//! An inbox stores a request in one transaction, and a handler may do so with a run. Its
 //! messages then fail together, and any of them may be the cause. So a failure stands only for the
 //! first unsent message of its aggregate. The others that took part are released as *tried*, and a
 //! tried message is sent alone. That mark is in the row, so it holds for every dispatcher. The retry
@@ -42,16 +42,16 @@ pub(super) fn isolate_failures(
     mut report: impl FnMut(&Message, &Outcome),
 ) {
     // The destination has refused the request as a whole.
-    let is_refused = outcomes.iter().all(|outcome| *outcome == Outcome::Untried);
+    let is_refused = outcomes.iter().all(Outcome::is_unsent);
     let mut all: Vec<_> = sent.iter_mut().zip(outcomes).collect();
 
     for run in all.chunk_by_mut(|(one, _), (next, _)| one.aggregate_id == next.aggregate_id) {
         let Some(first) = run.iter().position(|(_, outcome)| !outcome.is_published()) else { continue };
         let unsent = &mut run[first..];
-        let last_tried = unsent.iter().rposition(|(_, outcome)| **outcome != Outcome::Untried);
+        let last_tried = unsent.iter().rposition(|(_, outcome)| !outcome.is_unsent());
         let Some(last_tried) = last_tried.or(is_refused.then_some(0)) else { continue };
 
-        if let [(_, Outcome::Untried), .., (message, failure)] = &unsent[..=last_tried] {
+        if let [(_, Outcome::Untried | Outcome::Withheld), .., (message, failure)] = &unsent[..=last_tried] {
             report(message, failure);
         }
         for (place, (message, outcome)) in unsent[..=last_tried].iter_mut().enumerate() {
@@ -59,7 +59,7 @@ pub(super) fn isolate_failures(
             if place > 0 && !outcome.is_published() {
                 **outcome = Outcome::Untried;
             }
-            if **outcome == Outcome::Untried {
+            if outcome.is_unsent() {
                 message.first_tried.get_or_insert_default();
             }
         }

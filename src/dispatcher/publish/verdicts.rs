@@ -13,8 +13,8 @@ use crate::dispatcher::destination::policy::RetryRules;
 use crate::dispatcher::finalizer::statements::Settlement;
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
-use crate::model::outcome::{ErrorCode, Outcome, Patience, Trouble, Verdict, without_response};
-use crate::model::reply::Reply;
+use crate::model::error_code::ErrorCode;
+use crate::model::outcome::{Outcome, Patience, Trouble, Verdict, without_response};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::Kind;
@@ -55,9 +55,9 @@ fn first_to_repeat(tried: &[TriedMessage], terms: &SettlementTerms) -> usize {
 fn throttled_tail_start(tried: &[TriedMessage]) -> usize {
     let first = tried.iter().position(|tried| !tried.is_published()).unwrap_or(tried.len());
     let is_throttled = |tried: &TriedMessage| {
-        matches!(tried.outcome, Outcome::Unavailable { trouble: Trouble::Throttled, .. } | Outcome::Untried)
+        matches!(tried.outcome, Outcome::Unavailable { trouble: Trouble::Throttled, .. }) || tried.outcome.is_unsent()
     };
-    let was_first_sent = tried.get(first).is_some_and(|tried| !matches!(tried.outcome, Outcome::Untried));
+    let was_first_sent = tried.get(first).is_some_and(|tried| !tried.outcome.is_unsent());
     if was_first_sent && tried[first..].iter().all(is_throttled) { first } else { tried.len() }
 }
 
@@ -65,7 +65,7 @@ fn throttled_tail_start(tried: &[TriedMessage]) -> usize {
 fn unstarted_tail_start(tried: &[TriedMessage]) -> usize {
     let first = tried.iter().position(|tried| !tried.is_published()).unwrap_or(tried.len());
     // `Untried` is the outcome of this request, and `first_tried` tells of earlier ones.
-    let is_unstarted = |tried: &TriedMessage| tried.outcome == Outcome::Untried && tried.message.first_tried.is_none();
+    let is_unstarted = |tried: &TriedMessage| tried.outcome.is_unsent() && tried.message.first_tried.is_none();
     if tried[first..].iter().all(is_unstarted) { first } else { tried.len() }
 }
 
@@ -130,10 +130,10 @@ impl Verdicts {
         let mut follows_failure = false;
         for message in tried {
             // Without one of these reasons, `Untried` is the publisher's mistake, which `settle` reports.
-            let may_be_untried = terms.has_runs || follows_failure || message.reply == Reply::Withheld;
+            let may_be_untried = terms.has_runs || follows_failure || message.outcome == Outcome::Withheld;
             follows_failure |= !message.is_published();
 
-            if message.outcome == Outcome::Untried && may_be_untried {
+            if message.outcome.is_unsent() && may_be_untried {
                 self.release(message.into_claimed()).await;
             } else {
                 self.settle(message, terms, !continues).await;
@@ -149,7 +149,7 @@ impl Verdicts {
 
     /// Applies the retry policy to one outcome, and passes the result on.
     async fn settle(&mut self, tried: TriedMessage, terms: &SettlementTerms, ends_lane: bool) {
-        let TriedMessage { message, permit, outcome, reply } = tried;
+        let TriedMessage { message, permit, outcome } = tried;
         let outcome = match outcome {
             // If it were released, it would be claimed and returned untried again, without end.
             Outcome::Untried => Outcome::Unclassified {
@@ -159,12 +159,12 @@ impl Verdicts {
         };
 
         let class = outcome.class();
-        let code = ErrorCode::of(&outcome, reply == Reply::InvalidPayload);
+        let code = ErrorCode::of(&outcome);
         if let Outcome::Unclassified { error } = &outcome {
             self.log.unclassified(&message, error);
         }
 
-        let verdict = (terms.retry.verdict)(&self.patience, &message, outcome, reply, terms.wait);
+        let verdict = (terms.retry.verdict)(&self.patience, &message, outcome, terms.wait);
         let is_spent = !matches!(verdict, Some(Verdict::Defer { .. }));
         self.counted.message(class, is_spent.then_some(message.attempts));
         let Some(verdict) = verdict else {
@@ -179,7 +179,7 @@ impl Verdicts {
             Verdict::Backoff { .. } => (&mut self.summary.backoff, retried),
             Verdict::Defer { .. } if code == ErrorCode::Unavailable => (&mut self.summary.unavailable, retried),
             Verdict::Defer { .. } => (&mut self.summary.deferred, retried),
-            Verdict::Dead { .. } => (&mut self.summary.dead, Some(ErrorCode::Failed)),
+            Verdict::Dead { .. } => (&mut self.summary.dead, Some(code)),
         };
         *count += 1;
         self.log.verdict(&message, class, &verdict, error_code);

@@ -2,7 +2,7 @@
 -- Locks that row FOR UPDATE, and waits.
 -- Zero rows: the lease is lost.
 --
--- The mark $5 is appended to the owner, so it ends with the lease. It is set only if a message of the
+-- The mark names the lease, and so ends with it. It is set only if the call is alone ($5), and a message of the
 -- handler's types $4 ('' is all) has been applied since the last try. A duplicate writes no record, and
 -- the event types $6 do not count, because the service ignores them.
 --
@@ -35,6 +35,6 @@ WITH own AS MATERIALIZED (
 )
 UPDATE outbox AS o
 SET lease_until = now() + make_interval(secs => $3::double precision),
-    lease_owner = o.lease_owner || CASE WHEN EXISTS (SELECT FROM success) THEN $5::text ELSE '' END
+    alone_in_lease = CASE WHEN $5::boolean AND EXISTS (SELECT FROM success) THEN o.lease_version END
 WHERE o.id = $1::bigint
   AND EXISTS (SELECT FROM own WHERE own.status = 'processing' AND own.lease_version = $2::bigint)

@@ -111,7 +111,7 @@ WITH scanned AS MATERIALIZED (
         done_below = ((SELECT jsonb_object_agg(h.aggregate_id, h.done_below) FROM locked_head AS h) ->> o.aggregate_id)::bigint
     WHERE o.id = ANY (ARRAY(SELECT p.id FROM within_bytes AS p))
     RETURNING o.id, o.lease_version, o.attempts, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.headers,
-              o.created_at, o.scheduled_at, o.available_at, o.first_tried_at
+              o.created_at, o.scheduled_at, o.available_at, o.first_tried_at, o.key_id, o.revision
 ), passed AS (
     -- The scanned rows before the first head that did not fit. The next claim resumes there.
     SELECT least((SELECT min(h.nth) - 1 FROM locked_head AS h WHERE h.id NOT IN (SELECT p.id FROM within_bytes AS p)),

@@ -46,7 +46,7 @@ WITH scanned AS MATERIALIZED (
               AND o.available_at <= now() AND o.size_bytes * @max_rows::bigint <= @max_bytes::bigint
             FOR UPDATE OF o SKIP LOCKED) AS l))
     RETURNING o.id, o.lease_version, o.attempts, o.aggregate_type, o.aggregate_id, o.event_type,
-              o.payload, o.headers, o.created_at, o.scheduled_at, o.available_at, o.first_tried_at
+              o.payload, o.headers, o.created_at, o.scheduled_at, o.available_at, o.first_tried_at, o.key_id, o.revision
 )
 SELECT s.rows AS "rows!", now() - interval '200 milliseconds' AS "end!",
        {{ message("c") }}, {{ direct_route_state() }}

@@ -80,6 +80,8 @@ WITH verdict AS MATERIALIZED (
         last_error = f.error,
         error_code = f.error_code,
         cause_key = f.cause_key,
+        expired_leases = 0,
+        crashes = 0,
         done_at = CASE WHEN f.verdict = 'done' THEN now() END,
         died_at = CASE WHEN f.verdict = 'dead' THEN now() END,
         -- found only if one of them is dead

@@ -1,4 +1,4 @@
--- Called by publish::isolation. Appends the mark $3 to the leases $2 of the messages $1.
+-- Called by publish::isolation. Notes that a shutdown has begun during the leases $2 of the messages $1.
 -- Locks them FOR UPDATE SKIP LOCKED: waits for nobody.
 -- Zero rows: their results are written, or their leases are lost.
 WITH leased AS MATERIALIZED (
@@ -13,5 +13,5 @@ WITH leased AS MATERIALIZED (
     WHERE own.status = 'processing' AND own.lease_version = call.lease_version
 )
 UPDATE outbox AS o
-SET lease_owner = o.lease_owner || $3::text
+SET stopping_in_lease = o.lease_version
 WHERE o.id = ANY (ARRAY(SELECT l.id FROM leased AS l))

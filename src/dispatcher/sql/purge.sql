@@ -39,7 +39,7 @@ WITH old AS MATERIALIZED (
     WHERE r.message_id = ANY (ARRAY(SELECT d.id FROM locked AS d))
     FOR UPDATE OF r SKIP LOCKED
 ), kept AS MATERIALIZED (
-    -- These wait for the next purge: the trigger outbox_delete_replaced would block on their locks.
+    -- These wait for the next purge: the trigger outbox_delete_dependents would block on their locks.
     SELECT r.message_id
     FROM outbox_replaced AS r
     WHERE r.message_id = ANY (ARRAY(SELECT d.id FROM locked AS d))

@@ -99,6 +99,7 @@ status = 'processing', parked = false, lease_owner = {{ owner }},
     {{ row }}.aggregate_type AS "aggregate_type?", {{ row }}.aggregate_id AS "aggregate_id?",
     {{ row }}.event_type AS "event_type?", {{ row }}.payload::text AS "payload?",
     {{ row }}.headers::text AS "headers?", {{ row }}.created_at AS "created_at?",
+    {{ row }}.key_id AS "key_id?", {{ row }}.revision AS "revision?",
     extract(epoch FROM now() - outbox_due_at({{ row }}.created_at, {{ row }}.scheduled_at, {{ row }}.available_at,
                                              {{ row }}.first_tried_at))::double precision AS "age?",
     nullif(extract(epoch FROM now() - {{ row }}.first_tried_at), 0)::double precision AS "first_tried?"

@@ -161,12 +161,6 @@ impl RouteKeeper {
         Self { sender, ..self }
     }
 
-    /// Without this, the lease keeps every inbox of its routes from falling behind, and is refused if one is.
-    pub(crate) fn knowing_debts(mut self, knows_debts: bool) -> Self {
-        self.renewal.get_mut().own.knows_debts = knows_debts;
-        self
-    }
-
     /// Names the service in the lease, if it handles an inbox.
     pub(crate) fn of_application(mut self, application: &Application) -> Self {
         let renewal = self.renewal.get_mut();

@@ -19,14 +19,17 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use sqlx::error::DatabaseError;
 
 use crate::database_error::describe;
-use crate::model::outcome::{MIN_DEFER, Outcome, RESPONSE, Trouble};
-use crate::model::reply::{INVALID_PAYLOAD, NOT_READY, Reply, TRANSACTION_ENDED};
+use crate::model::outcome::{INVALID_PAYLOAD, MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
+use crate::model::publish_error::Origin;
 
 type Cause = Box<dyn Error + Send + Sync>;
 
 const THROTTLED: &str = "the provider asks for fewer calls";
 
 const TIMED_OUT: &str = "the function timed out";
+
+const TRANSACTION_ENDED: &str = "TransactionEnded: the transaction ended before its commit, so some of the function's \
+    writes may have committed without the event's record";
 
 const KEY_EXPIRED: &str =
     "KeyExpired: the provider may have executed an earlier call, and forgotten its idempotency key";
@@ -230,7 +233,7 @@ impl HandlerError {
     }
 
     /// Applies the rules in this module's header.
-    pub(super) fn into_outcome(self, is_disconnected: bool) -> (Outcome, Reply) {
+    pub(super) fn into_outcome(self, is_disconnected: bool) -> Outcome {
         let retry = match (self.retry, self.symptom()) {
             _ if self.is_transaction_ended() => Retry::Never,
             _ if is_disconnected => return self.into_outage(),
@@ -241,14 +244,17 @@ impl HandlerError {
             (chosen, _) => chosen,
         };
 
-        let error = self.stored_as(self.summary);
+        let text = self.stored_as(self.summary);
         match retry {
-            Retry::WithBackoff => (Outcome::Backoff { error }, Reply::FromHandler),
+            Retry::WithBackoff => Outcome::Backoff { error: Origin::Handler.error(text) },
             Retry::After(delay) | Retry::AfterThrottling(delay) => {
-                (Outcome::Defer { delay, reason: error }, Reply::Deferral)
+                Outcome::Defer { delay, reason: Origin::Deferral.error(text) }
             }
-            Retry::WithNextRelease => (Outcome::Defer { delay: MIN_DEFER, reason: error }, Reply::InvalidPayload),
-            Retry::Never => (Outcome::Permanent { error }, Reply::FromHandler),
+            Retry::WithNextRelease => Outcome::Defer { delay: MIN_DEFER, reason: Origin::InvalidPayload.error(text) },
+            Retry::Never if self.is_transaction_ended() => {
+                Outcome::Permanent { error: Origin::TransactionEnded.error(text) }
+            }
+            Retry::Never => Outcome::Permanent { error: Origin::Handler.error(text) },
         }
     }
 
@@ -258,14 +264,12 @@ impl HandlerError {
     }
 
     /// The outcome of a throttled call. Unlike a deferral, it never spends an attempt (P7).
-    pub(super) fn into_throttling(self) -> (Outcome, Reply) {
-        let error = self.stored_as(self.summary);
-        (Outcome::Unavailable { trouble: Trouble::Throttled, error }, Reply::Pause)
+    pub(super) fn into_throttling(self) -> Outcome {
+        Outcome::Unavailable { trouble: Trouble::Throttled, error: Origin::Pause.error(self.stored_as(self.summary)) }
     }
 
-    fn into_outage(self) -> (Outcome, Reply) {
-        let error = self.stored_as("the database is unavailable");
-        (Outcome::Unavailable { trouble: Trouble::Internal, error }, Reply::None)
+    fn into_outage(self) -> Outcome {
+        Outcome::Unavailable { trouble: Trouble::Internal, error: self.stored_as("the database is unavailable").into() }
     }
 
     /// The error for `last_error`. Only what precedes [`RESPONSE`] is shown to every reader.

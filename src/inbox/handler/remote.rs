@@ -30,7 +30,7 @@ use super::transaction::OVERTIME;
 use super::{CallConnection, Event, Failure, Handler, TimeLimits, TransactionFn, report};
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
-use crate::model::reply::Reply;
+use crate::model::publish_error::Origin;
 use crate::publisher::{Destination, SelectedEventType};
 use crate::store::StoreError;
 
@@ -45,9 +45,6 @@ const OVERDUE_PAUSE: Duration = Duration::from_millis(500);
 
 /// The longest pause that a provider gets for one response.
 const MAX_THROTTLE_PAUSE: Duration = Duration::from_mins(5);
-
-/// The result of a message that is released untried.
-const WITHHELD: Failure = (Outcome::Untried, Reply::Withheld);
 
 /// Makes the call for an event, and returns its result as JSON. `None` if the event needs no call.
 pub(crate) type FirstStep =
@@ -156,7 +153,7 @@ impl<F> Handler<F> {
     }
 
     /// Runs the steps that this message still needs.
-    pub(super) async fn call_and_record(&self, remote: &RemoteType, message: &Message) -> Result<Reply, Failure> {
+    pub(super) async fn call_and_record(&self, remote: &RemoteType, message: &Message) -> Result<Outcome, Failure> {
         let event = Event::new(message, &self.source).map_err(|error| error.into_outcome(false))?;
         let span = report::span(message, &event);
 
@@ -165,20 +162,20 @@ impl<F> Handler<F> {
                 return self.run_both_steps(remote, message, event).await;
             }
 
-            let reply = self.retry(remote, message, event).await?;
-            if reply != Reply::Recorded {
+            let outcome = self.retry(remote, message, event).await?;
+            if outcome != Outcome::Applied {
                 self.note(message, TryEnding::Recorded).await;
             }
-            Ok(reply)
+            Ok(outcome)
         };
         steps.instrument(span).await
     }
 
     /// Repeats no call that has succeeded, or whose key the provider may have forgotten.
-    async fn retry(&self, remote: &RemoteType, message: &Message, event: Event) -> Result<Reply, Failure> {
+    async fn retry(&self, remote: &RemoteType, message: &Message, event: Event) -> Result<Outcome, Failure> {
         let earlier = match self.look_back(remote, message).await {
             Ok(Some(earlier)) => earlier,
-            Ok(None) => return Ok(Reply::None),
+            Ok(None) => return Ok(Outcome::published()),
             Err(failure) => {
                 self.note(message, TryEnding::NotExecuted).await;
                 return Err(failure);
@@ -189,7 +186,7 @@ impl<F> Handler<F> {
             EarlierTries::MayCall => self.run_both_steps(remote, message, event).await,
             EarlierTries::Answered(result) => self.run_second_step(remote, message, Some(result)).await,
             EarlierTries::KeyExpired(called_at) => Err(self.reported(message, HandlerError::key_expired(called_at))),
-            EarlierTries::LeaseLost => Err(WITHHELD),
+            EarlierTries::LeaseLost => Err(Outcome::Withheld),
         }
     }
 
@@ -198,7 +195,7 @@ impl<F> Handler<F> {
         let deadline = Instant::now() + self.connection_wait();
         let unavailable = |problem: String| {
             let error = format!("the database is unavailable: {problem}");
-            (Outcome::Unavailable { trouble: Trouble::Network, error }, Reply::NoConnection)
+            Outcome::Unavailable { trouble: Trouble::Network, error: Origin::NoConnection.error(error) }
         };
         let too_slow = |_elapsed| unavailable("a retry could not read its earlier tries in time".to_owned());
 
@@ -228,15 +225,15 @@ impl<F> Handler<F> {
         }
     }
 
-    async fn run_both_steps(&self, remote: &RemoteType, message: &Message, event: Event) -> Result<Reply, Failure> {
+    async fn run_both_steps(&self, remote: &RemoteType, message: &Message, event: Event) -> Result<Outcome, Failure> {
         // The pause may have begun since the dispatcher started this request.
         if remote.pause().is_some() {
-            return Err(WITHHELD);
+            return Err(Outcome::Withheld);
         }
 
         let result = self.call(remote, message, event).await?;
         let failure = match self.run_second_step(remote, message, result.clone()).await {
-            Ok(reply) => return Ok(reply),
+            Ok(outcome) => return Ok(outcome),
             Err(failure) => failure,
         };
 
@@ -266,7 +263,7 @@ impl<F> Handler<F> {
             Err(_elapsed) => {
                 let error =
                     format!("no response within the call's timeout of {}", format_duration(remote.call_timeout));
-                return Err((Outcome::TimedOut { error }, Reply::None));
+                return Err(Outcome::TimedOut { error: error.into() });
             }
         };
 
@@ -301,7 +298,7 @@ impl<F> Handler<F> {
         remote: &RemoteType,
         message: &Message,
         result: Option<String>,
-    ) -> Result<Reply, Failure> {
+    ) -> Result<Outcome, Failure> {
         let mut first_connection = Some(self.connect_for_result(remote, message).await?);
         let deadline = Instant::now() + self.publish_timeout;
         let connect = || {
@@ -320,14 +317,18 @@ impl<F> Handler<F> {
         let applying = self.apply_on_one_connection(messages, &function, limits, connect, &mut applied);
 
         match timeout_at(deadline + OVERTIME, applying).await {
-            Ok(Ok(())) => Ok(applied.pop().map_or(Reply::None, |(_, reply)| reply)),
-            Ok(Err((Outcome::TimedOut { .. }, _))) | Err(_) => {
+            Ok(Ok(())) => Ok(applied.pop().unwrap_or(Outcome::published())),
+            Ok(Err(Outcome::TimedOut { .. })) | Err(_) => {
                 let error =
                     format!("the second step exceeded its timeout of {}", format_duration(self.publish_timeout));
-                Err((Outcome::TimedOut { error }, Reply::FromSecondStep))
+                Err(Outcome::TimedOut { error: Origin::SecondStep.error(error) })
             }
-            Ok(Err((outcome, Reply::FromHandler))) => Err((outcome, Reply::FromSecondStep)),
-            Ok(Err(failure)) => Err(failure),
+            Ok(Err(mut failure)) => {
+                if let Some(error) = failure.error_mut().filter(|error| error.origin() == Origin::Handler) {
+                    *error = Origin::SecondStep.error(error.to_string());
+                }
+                Err(failure)
+            }
         }
     }
 
@@ -358,7 +359,7 @@ impl<F> Handler<F> {
         let waiting = self.wait_for_connection(remote, deadline).map(|waited| waited.map_err(HandlerError::from));
         report::errors(waiting, self.error_hook.as_ref(), message, &self.source).await.map_err(|error| {
             let error = format!("no connection: {error}; check the database and the pool size");
-            (Outcome::Unavailable { trouble: Trouble::Network, error }, Reply::NoConnection)
+            Outcome::Unavailable { trouble: Trouble::Network, error: Origin::NoConnection.error(error) }
         })
     }
 

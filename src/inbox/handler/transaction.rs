@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::error::HandlerError;
 use super::{Event, TransactionFn};
-use crate::model::reply::Reply;
+use crate::model::outcome::Outcome;
 use crate::model::server::ServerStart;
 use crate::store::Store;
 
@@ -59,7 +59,7 @@ pub(crate) struct Applier {
 #[must_use = "commit it"]
 pub(crate) struct Uncommitted {
     transaction_id: i64,
-    reply: Reply,
+    outcome: Outcome,
 }
 
 impl Applier {
@@ -106,7 +106,7 @@ impl Applier {
         }
 
         // The record of a duplicate may be that of a request which then failed.
-        Ok(Uncommitted { transaction_id, reply: if is_new { Reply::Recorded } else { Reply::None } })
+        Ok(Uncommitted { transaction_id, outcome: if is_new { Outcome::Applied } else { Outcome::published() } })
     }
 
     /// Whether a function that was cancelled had lost its transaction before.
@@ -165,10 +165,14 @@ impl Applier {
     }
 
     /// Checks and commits. A COMMIT alone reports success for an aborted transaction, and outside of one.
-    pub(crate) async fn commit(&self, mut tx: PgTransaction<'_>, message: Uncommitted) -> Result<Reply, HandlerError> {
+    pub(crate) async fn commit(
+        &self,
+        mut tx: PgTransaction<'_>,
+        message: Uncommitted,
+    ) -> Result<Outcome, HandlerError> {
         self.check(&mut tx, message.transaction_id).await.map_err(not_committed)?;
         tx.commit().await.map_err(not_committed)?;
-        Ok(message.reply)
+        Ok(message.outcome)
     }
 
     /// Like [`commit`](Self::commit), but in one round trip, after which `tx` stands for a new transaction.
@@ -176,11 +180,11 @@ impl Applier {
         &self,
         tx: &mut PgTransaction<'_>,
         message: Uncommitted,
-    ) -> Result<Reply, HandlerError> {
+    ) -> Result<Outcome, HandlerError> {
         // An error of the check makes the server skip the rest of the string.
         let check = self.check.replace("$1", &message.transaction_id.to_string());
         tx.execute(AssertSqlSafe(format!("{check}; COMMIT; BEGIN"))).await.map_err(not_committed)?;
-        Ok(message.reply)
+        Ok(message.outcome)
     }
 
     async fn check(&self, connection: &mut PgConnection, transaction_id: i64) -> sqlx::Result<()> {

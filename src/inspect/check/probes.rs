@@ -172,7 +172,6 @@ fn dispatcher() -> Vec<Probe> {
         json!({}),
         json!({}),
         json!([]),
-        false,
         None::<&str>
     );
 
@@ -210,11 +209,10 @@ fn responder() -> Vec<Probe> {
 
 fn operator() -> Vec<Probe> {
     vec![
-        run("replace", query_file!("src/operator/sql/replace.sql", NO_IDS, NO_IDS, "", "", "{}", "{}", NO_TEXTS, "")),
         run("skip", query_file!("src/operator/sql/skip.sql", NO_IDS, NO_IDS, "", "", "")),
         run("unpark after skip", query_file!("src/operator/sql/unpark_next.sql", NO_IDS)),
         explain("recover", query_file!("src/operator/sql/recover.sql", "", "")),
-        run("repair", query_file!("src/operator/sql/repair.sql", 0, 0, json!({}), "", "", false)),
+        run("replace", query_file!("src/operator/sql/replace.sql", 0, 0, json!({}), "", "", false)),
         run("apply again", query_file!("src/operator/sql/apply_again.sql", UNUSED_ID, UNUSED_ID, "", "")),
         run("decide on a call", query_file!("src/operator/sql/decide_call.sql", NO_IDS, NO_IDS, "", "", "", "", "")),
         explain("begin a restore", query_file!("src/inbox/sql/begin_restore.sql", EPOCH, 0.0)),
@@ -245,20 +243,19 @@ fn handlers() -> Vec<Probe> {
                 front = EPOCH
             ),
         ),
+        run("release expired leases", query_file!("src/dispatcher/sql/release_expired.sql", NO_TEXTS, EPOCH, 0)),
         run(
-            "release expired leases",
-            query_file!("src/dispatcher/sql/release_expired.sql", NO_TEXTS, EPOCH, NO_TEXTS, "", "", ""),
+            "begin a call alone",
+            query_file!("src/dispatcher/sql/alone_begin.sql", 0, 0, 0.0, NO_TEXTS, false, NO_TEXTS),
         ),
-        run("begin a call alone", query_file!("src/dispatcher/sql/alone_begin.sql", 0, 0, 0.0, NO_TEXTS, "", NO_TEXTS)),
-        run("end a call alone", query_file!("src/dispatcher/sql/alone_end.sql", 0, 0, "")),
-        run("mark a shutdown", query_file!("src/dispatcher/sql/mark_stopping.sql", NO_IDS, NO_IDS, "")),
+        run("end a call alone", query_file!("src/dispatcher/sql/alone_end.sql", 0, 0)),
+        run("mark a shutdown", query_file!("src/dispatcher/sql/mark_stopping.sql", NO_IDS, NO_IDS)),
         run("prolong a lease", query_file!("src/dispatcher/sql/prolong.sql", 0, 0, 0.0)),
         run("begin a call", query_file!("src/inbox/handler/sql/begin_call.sql", 0, 0, false, 0.0)),
         run("end a call", query_file!("src/inbox/handler/sql/end_call.sql", 0, 0, false, "", "")),
         run("declare remote types", query_file!("src/inbox/handler/sql/declare_remote_types.sql", NO_TEXTS, NO_TEXTS)),
         explain("admit a service", query_file!("src/registry/sql/service_admit.sql", "", NO_TEXTS, false)),
         run("read earlier tries", query_file!("src/dispatcher/sql/tries.sql", NO_IDS, NO_TIMES)),
-        run("read revisions", query_file!("src/dispatcher/sql/revisions.sql", NO_IDS)),
     ]
 }
 

@@ -7,7 +7,8 @@ SELECT current_user::text AS "role!",
        (SELECT bool_and(has_column_privilege('outbox', written.name, 'UPDATE'))
         FROM unnest(ARRAY['status', 'available_at', 'attempts', 'first_tried_at', 'lease_owner', 'lease_until', 'lease_version',
                           'parked', 'last_error', 'died_at', 'newest_at_death', 'done_at', 'broker_message_id', 'broker_sequence', 'queue',
-                          'done_below', 'lease_expired_at', 'error_code', 'cause_key']) AS written (name))
+                          'done_below', 'lease_expired_at', 'error_code', 'cause_key', 'expired_leases', 'crashes',
+                          'alone_in_lease', 'stopping_in_lease']) AS written (name))
        AND has_table_privilege('outbox_sample', 'UPDATE')
        AND has_table_privilege('outbox_destination', 'INSERT') AND has_table_privilege('outbox_destination', 'UPDATE')
        AND has_table_privilege('outbox_destination', 'DELETE')

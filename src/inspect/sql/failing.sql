@@ -1,20 +1,19 @@
--- Called by inspect::failing. The oldest messages that are failing at a handler: all, or only $2.
+-- Called by inspect::failing. The oldest messages that are failing at a handler: all, or only $1.
 -- Locks nothing.
 -- Zero rows: there is none.
 WITH undelivered AS (
     SELECT o.id, o.aggregate_id, o.first_tried_at, o.last_error, o.error_code, o.status
     FROM outbox AS o
-    WHERE $2::bigint IS NULL AND o.status IN ('pending', 'processing')
+    WHERE $1::bigint IS NULL AND o.status IN ('pending', 'processing')
     UNION ALL
     (SELECT o.id, o.aggregate_id, o.first_tried_at, o.last_error, o.error_code, o.status
      FROM outbox AS o
-     WHERE o.id = $2::bigint
+     WHERE o.id = $1::bigint
      LIMIT 1)
 ), failing AS MATERIALIZED (
     SELECT * FROM undelivered AS u
     WHERE u.status IN ('pending', 'processing')
-      -- An older dispatcher stores no code, only the prefix $1.
-      AND coalesce(u.error_code = 'handler_failed', starts_with(u.last_error, $1::text))
+      AND u.error_code = 'handler_failed'
 )
 SELECT f.id AS "id!", f.aggregate_id AS "aggregate_id!",
        greatest(extract(epoch FROM now() - f.first_tried_at), 0)::double precision AS "age_seconds!",

@@ -5,12 +5,12 @@
 -- A `retry` in the audit log changes the idempotency key. A pending message keeps its key, as for any
 -- automatic retry: its last request may have taken effect.
 WITH seen AS MATERIALIZED (
-    SELECT own.id, own.status, own.attempts, own.last_error, own.died_at
+    SELECT own.id, own.status, own.attempts, own.last_error, own.error_code, own.died_at
     FROM (SELECT d.id, d.lease_version
           FROM unnest($1::bigint[], $2::bigint[]) AS d (id, lease_version)
           ORDER BY d.id) AS death
     CROSS JOIN LATERAL (
-        SELECT o.id, o.status, o.lease_version, o.attempts, o.last_error, o.died_at
+        SELECT o.id, o.status, o.lease_version, o.attempts, o.last_error, o.error_code, o.died_at
         FROM outbox AS o
         WHERE o.id = death.id
         LIMIT 1
@@ -31,7 +31,8 @@ WITH seen AS MATERIALIZED (
 ), recorded AS (
     INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
     SELECT $3::text, CASE d.status WHEN 'dead' THEN 'retry' ELSE 'reschedule' END, 'message', a.id::text, a.aggregate_id, $4::text,
-           jsonb_build_object('status', d.status, 'attempts', d.attempts, 'last_error', d.last_error, 'died_at', d.died_at),
+           jsonb_build_object('status', d.status, 'attempts', d.attempts, 'last_error', d.last_error,
+                              'error_code', d.error_code, 'died_at', d.died_at),
            jsonb_build_object('status', a.status, 'attempts', a.attempts)
     FROM answered AS a
     JOIN seen AS d ON d.id = a.id

@@ -5,12 +5,12 @@
 -- A pending row may have others parked behind it just now, by a park.sql that still sees it pending. unpark_next.sql writes the next row
 -- whether it is parked or not, as finalize.sql does: either it waits for that park.sql and unparks the row, or that one finds it changed.
 WITH skipped AS MATERIALIZED (
-    SELECT own.id, own.status, own.attempts, own.last_error, own.died_at
+    SELECT own.id, own.status, own.attempts, own.last_error, own.error_code, own.died_at
     FROM (SELECT d.id, d.lease_version
           FROM unnest($1::bigint[], $2::bigint[]) AS d (id, lease_version)
           ORDER BY d.id) AS death
     CROSS JOIN LATERAL (
-        SELECT o.id, o.status, o.lease_version, o.attempts, o.last_error, o.died_at, o.skip_reason
+        SELECT o.id, o.status, o.lease_version, o.attempts, o.last_error, o.error_code, o.died_at, o.skip_reason
         FROM outbox AS o
         WHERE o.id = death.id
         LIMIT 1
@@ -31,7 +31,8 @@ WITH skipped AS MATERIALIZED (
 ), recorded AS (
     INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
     SELECT $3::text, 'skip', 'message', a.id::text, a.aggregate_id, a.skip_reason,
-           jsonb_build_object('status', d.status, 'attempts', d.attempts, 'last_error', d.last_error, 'died_at', d.died_at),
+           jsonb_build_object('status', d.status, 'attempts', d.attempts, 'last_error', d.last_error,
+                              'error_code', d.error_code, 'died_at', d.died_at),
            jsonb_build_object('status', a.status)
     FROM answered AS a
     JOIN skipped AS d ON d.id = a.id

@@ -2,8 +2,8 @@
 -- Locks that row, which no other dispatcher writes, and the period of its source $6, SKIP LOCKED.
 -- Never zero rows: it is written. $4 explains a route conflict, for operators.
 -- Beside receivers, $7 has their queues and $8 the webhooks. $9 names the destinations as holds do.
--- $10 is the load of its handlers, and $11 says whether it knows debts. The trigger outbox_record_routes
--- then locks the record of consumers. $12 is the Rust service that handles an inbox.
+-- $10 is the load of its handlers, and $11 the Rust service that handles an inbox. The trigger
+-- outbox_record_routes then locks the record of consumers. Only 0.9.0 reads knows_debts.
 WITH current_period AS MATERIALIZED (
     -- A period continues over a restart, unless another source was used in between.
     SELECT max(p.started_at) AS started_at
@@ -27,7 +27,7 @@ INSERT INTO outbox_destination (kind, name, reported_by, routes, error, routes_u
                                 source_queue, source_queues, webhooks, labels, handlers, knows_debts, service)
 VALUES ('dispatcher', $1::text, $2::text, $3::jsonb, $4::text,
         now() + make_interval(secs => $5::double precision),
-        ($7::text[])[1], $7, $8::jsonb, $9::jsonb, $10::jsonb, $11::boolean, $12::text)
+        ($7::text[])[1], $7, $8::jsonb, $9::jsonb, $10::jsonb, true, $11::text)
 ON CONFLICT (kind, name) DO UPDATE
 SET reported_at = now(),
     routes = excluded.routes,

@@ -5,7 +5,7 @@ SELECT d.name AS "key!", d.reported_by AS "dispatcher!", d.routes AS "routes!: J
        d.error AS conflict, d.service,
        coalesce(d.source_queues, array_remove(ARRAY[d.source_queue], NULL)) AS "source_queues!",
        d.webhooks AS "webhooks: Json<RouteTable>",
-       d.labels AS "labels: Json<RouteTable>", d.handlers AS "handlers: Json<Vec<HandlerLoad>>", d.knows_debts
+       d.labels AS "labels: Json<RouteTable>", d.handlers AS "handlers: Json<Vec<HandlerLoad>>"
 FROM outbox_destination AS d
 WHERE d.kind = 'dispatcher'
   AND d.routes_until > now()

@@ -8,6 +8,7 @@ use super::reply::{EntryResult, outcomes};
 use super::size_limit::SizeLimit;
 use crate::message::{LINK_HEADER, Message};
 use crate::model::outcome::Outcome;
+use crate::model::publish_error::Origin;
 use crate::publisher::Destination;
 use crate::publisher::entry::{Entry, entry};
 use crate::publisher::rejection::Rejection;
@@ -190,7 +191,7 @@ impl<S: Service> Batches<S> {
 
 /// Indicates a bug, so it must not be a permanent failure.
 fn no_outcome() -> Outcome {
-    Outcome::Unclassified { error: "no outcome was recorded for this message".to_owned() }
+    Outcome::Unclassified { error: "no outcome was recorded for this message".into() }
 }
 
 impl Failed {
@@ -202,11 +203,11 @@ impl Failed {
     fn outcome(self) -> Outcome {
         let error = self.text;
         match request_fault(&self.failure) {
-            Fault::Message => Outcome::Permanent { error },
-            Fault::Passing => Outcome::Backoff { error },
-            Fault::Destination(trouble) => Outcome::Unavailable { trouble, error },
-            Fault::Either => Outcome::TimedOut { error },
-            Fault::Unknown => Outcome::Unclassified { error },
+            Fault::Message => Outcome::Permanent { error: Origin::Rejection.error(error) },
+            Fault::Passing => Outcome::Backoff { error: error.into() },
+            Fault::Destination(trouble) => Outcome::Unavailable { trouble, error: error.into() },
+            Fault::Either => Outcome::TimedOut { error: error.into() },
+            Fault::Unknown => Outcome::Unclassified { error: error.into() },
         }
     }
 }

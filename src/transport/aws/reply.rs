@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 
 use crate::model::outcome::{Outcome, Trouble};
+use crate::model::publish_error::Origin;
 use crate::publisher::rejection::Rejection;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::aws::classify::{Fault, entry_fault};
@@ -62,8 +63,8 @@ pub(crate) fn outcomes(
         .into_iter()
         .map(|judged| match judged {
             Ok(outcome) => outcome,
-            Err(Either { error }) if some_accepted => Outcome::Backoff { error },
-            Err(Either { error }) => Outcome::Unavailable { trouble: Trouble::Internal, error },
+            Err(Either { error }) if some_accepted => Outcome::Backoff { error: error.into() },
+            Err(Either { error }) => Outcome::Unavailable { trouble: Trouble::Internal, error: error.into() },
         })
         .collect()
 }
@@ -92,11 +93,11 @@ fn judge(service: &str, rejection: Rejection, results: Vec<EntryResult>) -> Resu
         (Some(EntryResult::Rejected { code, sender_fault, message }), None) => {
             let error = describe(rejection.code(), Some(&code), message.as_deref());
             Ok(match entry_fault(&code, sender_fault) {
-                Fault::Message => Outcome::Permanent { error },
-                Fault::Passing => Outcome::Backoff { error },
-                Fault::Destination(trouble) => Outcome::Unavailable { trouble, error },
+                Fault::Message => Outcome::Permanent { error: Origin::Rejection.error(error) },
+                Fault::Passing => Outcome::Backoff { error: error.into() },
+                Fault::Destination(trouble) => Outcome::Unavailable { trouble, error: error.into() },
                 Fault::Either => return Err(Either { error }),
-                Fault::Unknown => Outcome::Unclassified { error },
+                Fault::Unknown => Outcome::Unclassified { error: error.into() },
             })
         }
     }

@@ -71,6 +71,6 @@ impl<E: Clone> SizeLimit<E> {
 impl<E: ToString> Unusable<E> {
     /// The outcome for every message to this destination.
     pub(crate) fn outcome(&self) -> Outcome {
-        Outcome::Unavailable { trouble: self.trouble, error: self.error.to_string() }
+        Outcome::Unavailable { trouble: self.trouble, error: self.error.to_string().into() }
     }
 }

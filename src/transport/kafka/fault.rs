@@ -73,7 +73,7 @@ impl Fault {
     }
 
     pub(super) fn outcome(self) -> Outcome {
-        Outcome::Unavailable { trouble: self.trouble, error: self.text }
+        Outcome::Unavailable { trouble: self.trouble, error: self.text.into() }
     }
 }
 

@@ -138,12 +138,9 @@ impl Producers {
                 broker_message_id: Some(format!("{partition}@{offset}")),
                 broker_sequence: None,
             }),
-            Err(error) if is_rejected(&error) => Ok(Outcome::Permanent {
-                error: format!(
-                    "{}: {error}: replace the message, or change the topic's max.message.bytes or validation and retry",
-                    Rejection::Kafka.code()
-                ),
-            }),
+            Err(error) if is_rejected(&error) => Ok(Rejection::Kafka.outcome(format_args!(
+                "{error}: replace the message, or change the topic's max.message.bytes or validation and retry"
+            ))),
             // The error of a record does not say what has disabled its client.
             Err(error) => Err(self.fatal_error().map_or_else(|| self.context.explain(&error), Fault::from)),
         }

@@ -103,14 +103,11 @@ impl Record {
         let find = |wanted: &str| headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone());
 
         let content_type = find(BINARY_HEADER);
-        let value =
-            match &content_type {
-                None if entry.body == "null" && find(TOMBSTONE).is_some_and(|value| value == b"true") => None,
-                None => Some(entry.body.into_bytes()),
-                Some(_) => Some(binary::decode(&entry.body).map_err(|error| Outcome::Permanent {
-                    error: format!("{}: {error}", Rejection::Preflight.code()),
-                })?),
-            };
+        let value = match &content_type {
+            None if entry.body == "null" && find(TOMBSTONE).is_some_and(|value| value == b"true") => None,
+            None => Some(entry.body.into_bytes()),
+            Some(_) => Some(binary::decode(&entry.body).map_err(|error| Rejection::Preflight.outcome(error))?),
+        };
 
         let is_debezium = cluster.debezium.contains(&message.aggregate_type);
         let added = [

@@ -175,14 +175,14 @@ pub(super) fn outcome(endpoint: &Endpoint, error: reqwest::Error) -> Outcome {
     // In TLS 1.3, the rejection of a client certificate arrives after the request was written.
     let remedy = tls::remedy(&cause);
     if error.is_connect() || error.is_builder() || remedy.is_some() {
-        return Outcome::Unavailable { trouble: Trouble::Network, error: unreachable(endpoint, &cause, remedy) };
+        return Outcome::Unavailable { trouble: Trouble::Network, error: unreachable(endpoint, &cause, remedy).into() };
     }
     let remedy = if cause.contains("head is too large") {
         format!("respond with at most {MAX_HEADERS} headers and 400 KiB of them")
     } else {
         "check the handler's log".to_owned()
     };
-    Outcome::Backoff { error: format!("no valid response ({cause}){}: {remedy}", endpoint.via()) }
+    Outcome::Backoff { error: format!("no valid response ({cause}){}: {remedy}", endpoint.via()).into() }
 }
 
 fn unreachable(endpoint: &Endpoint, cause: &str, remedy: Option<&str>) -> String {

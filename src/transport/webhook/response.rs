@@ -9,8 +9,8 @@ use reqwest::{Response, StatusCode};
 use tokio::time::{Instant, timeout_at};
 
 use super::endpoint::Endpoint;
-use crate::model::outcome::{MIN_DEFER, Outcome, RESPONSE, Trouble};
-use crate::model::reply::{INVALID_PAYLOAD, NO_CONNECTION, NOT_READY, Reply, WITH_RETRY_AFTER};
+use crate::model::outcome::{INVALID_PAYLOAD, MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
+use crate::model::publish_error::Origin;
 use crate::model::url_secrets::without_url_secrets;
 
 const MAX_BODY_BYTES: usize = 64 << 10;
@@ -44,21 +44,21 @@ pub(super) async fn read(mut response: Response, is_batch: bool, deadline: Insta
 }
 
 /// Who sent a status other than 2xx, and what it is marked as.
-pub(super) fn reply(response: &Head) -> Reply {
+fn origin(response: &Head) -> Origin {
     match response.status.as_u16() {
-        _ if is_marked(response, "deferred") => Reply::Deferral,
-        _ if is_marked(response, "invalid") => Reply::InvalidPayload,
-        _ if is_marked(response, "permanent") => Reply::FromHandler,
-        503 if is_marked(response, "no-connection") => Reply::NoConnection,
-        503 if header(response, "retry-after").is_some() => Reply::Pause,
-        status => Reply::of_status(status),
+        _ if is_marked(response, "deferred") => Origin::Deferral,
+        _ if is_marked(response, "invalid") => Origin::InvalidPayload,
+        _ if is_marked(response, "permanent") => Origin::Handler,
+        503 if is_marked(response, "no-connection") => Origin::NoConnection,
+        503 if header(response, "retry-after").is_some() => Origin::Pause,
+        status => Origin::of_status(status),
     }
 }
 
 /// Whether the response asks for fewer requests, whatever they contain.
 pub(super) fn is_throttling(response: &Head) -> bool {
     let is_unmarked = header(response, "outbox-failure").is_none();
-    is_unmarked && (response.status == StatusCode::TOO_MANY_REQUESTS || reply(response) == Reply::Pause)
+    is_unmarked && (response.status == StatusCode::TOO_MANY_REQUESTS || origin(response) == Origin::Pause)
 }
 
 /// The outcome of a status other than 2xx. The dispatcher then decides whose fault it is (P7).
@@ -66,17 +66,21 @@ pub(super) fn failure(endpoint: &Endpoint, response: &Head, excerpt: &str, now: 
     let code = response.status.as_u16();
     let reason = response.status.canonical_reason().map(|reason| format!(" {reason}")).unwrap_or_default();
 
-    let remark = match reply(response) {
-        Reply::Deferral => {
+    let origin = origin(response);
+    let remark = match origin {
+        Origin::Deferral => {
             let delay = retry_after(response, now).unwrap_or(DEFAULT_DEFER).max(MIN_DEFER);
-            return Outcome::Defer { delay, reason: format!("{NOT_READY}: HTTP {code}{RESPONSE}{excerpt}") };
+            return Outcome::Defer {
+                delay,
+                reason: origin.error(format!("{NOT_READY}: HTTP {code}{RESPONSE}{excerpt}")),
+            };
         }
-        Reply::InvalidPayload => {
-            let reason = format!("{INVALID_PAYLOAD}: HTTP {code}{RESPONSE}{excerpt}");
+        Origin::InvalidPayload => {
+            let reason = origin.error(format!("{INVALID_PAYLOAD}: HTTP {code}{RESPONSE}{excerpt}"));
             return Outcome::Defer { delay: MIN_DEFER, reason };
         }
-        Reply::NoConnection => NO_CONNECTION,
-        Reply::Pause => WITH_RETRY_AFTER,
+        Origin::NoConnection => " for lack of a database connection",
+        Origin::Pause => " with Retry-After",
         _ if response.status.is_redirection() => " (not followed: use the final URL)",
         _ => "",
     };
@@ -84,7 +88,7 @@ pub(super) fn failure(endpoint: &Endpoint, response: &Head, excerpt: &str, now: 
     let is_permanent = is_marked(response, "permanent");
     // A proxy can respond in the handler's place, unless it only tunnels TLS.
     let via = if is_permanent || endpoint.is_https() { String::new() } else { endpoint.via() };
-    let error = format!("HTTP {code}{reason}{via}{remark}{RESPONSE}{excerpt}");
+    let error = origin.error(format!("HTTP {code}{reason}{via}{remark}{RESPONSE}{excerpt}"));
     if is_permanent {
         return Outcome::Permanent { error };
     }
@@ -161,24 +165,4 @@ pub(super) fn excerpt(body: &[u8], mut secrets: Vec<String>) -> String {
 /// Whitespace, control characters, byte-order marks and bidirectional overrides.
 fn is_blank(c: char) -> bool {
     c.is_whitespace() || c.is_control() || matches!(c, '\u{feff}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    // P10
-    #[test]
-    fn a_wrapping_publisher_can_read_each_reply_from_its_outcome() {
-        let endpoint = Endpoint::parse("http://127.0.0.1:1/events").unwrap();
-        let markers = ["deferred", "invalid", "permanent", "no-connection"].map(|kind| ("outbox-failure", kind));
-        for status in 300..600 {
-            for (name, value) in markers.into_iter().chain([("retry-after", "1"), ("server", "test")]) {
-                let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())]);
-                let head = Head { status: StatusCode::from_u16(status).unwrap(), headers };
-                let outcome = failure(&endpoint, &head, "body", SystemTime::UNIX_EPOCH);
-                assert_eq!(Reply::parse(&outcome), reply(&head), "{status} with {name}: {value}");
-            }
-        }
-    }
 }

@@ -24,6 +24,7 @@ fn message(headers: &[(&str, &str)]) -> Message {
         first_tried: None,
         created_at: chrono::DateTime::UNIX_EPOCH,
         age: Duration::ZERO,
+        ..Message::default()
     }
 }
 

@@ -102,11 +102,12 @@ async fn an_aggregate_that_moves_there_and_back_arrives_whole_and_in_order() {
     eventually("all is sent", || async { shards[0].unsent().await + shards[1].unsent().await == 0 }).await;
 
     // The strictest consumer: one high-water mark per aggregate, whatever the source.
-    assert_eq!(Outbox::new().env("DATABASE_URL", &shards[0].url).run(&["migrate", "--consumer"]).code, 0);
-    let mut tx = shards[0].store.pool().begin().await.unwrap();
+    let mut marks = BTreeMap::new();
     let mut applied = BTreeMap::<_, Vec<usize>>::new();
     for message in queue.receive_all().await {
-        if without_inbox::is_new(&mut tx, &message.group, message.outbox_id()).await.unwrap() {
+        let mark = marks.entry(message.group.clone()).or_insert(0);
+        if message.outbox_id() > *mark {
+            *mark = message.outbox_id();
             applied.entry(message.group).or_default().push(message.attributes["event-type"].1.parse().unwrap());
         }
     }

@@ -2,8 +2,9 @@
 
 use std::fmt::Debug;
 
-use ordered_outbox::service::{Event, EventType, HandlerError, Service, Tx};
+use ordered_outbox::service::{Event, EventType, Functions, HandlerError, Service};
 use serde::{Deserialize, Serialize};
+use sqlx::PgTransaction;
 
 use super::events::book;
 use super::vectors::Decimal;
@@ -52,23 +53,27 @@ enum NextCarrier {
 }
 
 pub(super) fn add_functions(service: Service) -> Service {
-    let service = service.on(PRICED, book_old_price).on(PRICED_V2, book_price);
+    let functions = Functions::new(()).on(PRICED, book_old_price).on(PRICED_V2, book_price);
     if std::env::var("RELEASE").is_ok_and(|release| release == "next") {
-        service.on(EventType::new("order", "Shipped"), book_carrier::<NextCarrier>)
+        service.functions(functions.on(EventType::new("order", "Shipped"), book_carrier::<NextCarrier>))
     } else {
-        service.on(EventType::new("order", "Shipped"), book_carrier::<Carrier>)
+        service.functions(functions.on(EventType::new("order", "Shipped"), book_carrier::<Carrier>))
     }
 }
 
-async fn book_old_price(event: Event<PriceInCents>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
-    book_price(event.map(Price::from), tx).await
+async fn book_old_price((): &(), event: Event<PriceInCents>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
+    book_price(&(), event.map(Price::from), tx).await
 }
 
-async fn book_price(event: Event<Price>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn book_price((): &(), event: Event<Price>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     let Price { amount: Decimal(amount), currency } = &event.payload;
     book(&event, &format!("{amount} {currency}"), tx).await
 }
 
-async fn book_carrier<C: Debug>(event: Event<Shipped<C>>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn book_carrier<C: Debug>(
+    (): &(),
+    event: Event<Shipped<C>>,
+    tx: &mut PgTransaction<'_>,
+) -> Result<(), HandlerError> {
     book(&event, &format!("{:?}", event.payload.carrier).to_uppercase(), tx).await
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ordered_outbox::service::{Event, EventType, HandlerError, Service, Tx};
+use ordered_outbox::service::{Event, EventType, Functions, HandlerError, Outbox, Service};
 use serde::{Deserialize, Serialize};
-use sqlx::Executor as _;
+use sqlx::{Executor as _, PgTransaction};
 
 use super::contract::{self, Boom, describe_cause, to_hex};
 
@@ -26,23 +26,36 @@ struct Scripted {
 }
 
 pub(super) fn add_functions(service: Service) -> Service {
-    service
-        .on(BOOKED, async |event: Event<Booked>, tx: &mut Tx<'_>| {
-            book(&event, &event.payload.cents.to_string(), tx).await
-        })
-        .on(NOTED, async |event: Event<String>, tx: &mut Tx<'_>| book(&event, &event.payload, tx).await)
-        .on(SCANNED, async |event: Event<Vec<u8>>, tx: &mut Tx<'_>| book(&event, &to_hex(&event.payload), tx).await)
-        .on_tombstone(SCANNED, async |event: Event<()>, tx: &mut Tx<'_>| book(&event, "tombstone", tx).await)
-        .on(SCRIPTED, act)
-        .ignore("Ignored")
-        .ignore(NOTED.name())
+    let functions = Functions::new(())
+        .on(BOOKED, book_cents)
+        .on(NOTED, book_note)
+        .on(SCANNED, book_scan)
+        .on_tombstone(SCANNED, book_tombstone)
+        .on(SCRIPTED, act);
+    service.functions(functions).ignore("Ignored").ignore(NOTED.name())
 }
 
-pub(super) async fn book<T>(event: &Event<T>, value: &str, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn book_cents((): &(), event: Event<Booked>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
+    book(&event, &event.payload.cents.to_string(), tx).await
+}
+
+async fn book_note((): &(), event: Event<String>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
+    book(&event, &event.payload, tx).await
+}
+
+async fn book_scan((): &(), event: Event<Vec<u8>>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
+    book(&event, &to_hex(&event.payload), tx).await
+}
+
+async fn book_tombstone((): &(), event: Event<()>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
+    book(&event, "tombstone", tx).await
+}
+
+pub(super) async fn book<T>(event: &Event<T>, value: &str, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     Ok(contract::book(tx, &event.aggregate_id, &event.id, value).await?)
 }
 
-async fn act(event: Event<Scripted>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn act((): &(), event: Event<Scripted>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     let id = &event.aggregate_id;
     book(&event, &event.payload.action, tx).await?;
     match event.payload.action.as_str() {
@@ -57,16 +70,16 @@ async fn act(event: Event<Scripted>, tx: &mut Tx<'_>) -> Result<(), HandlerError
         "rollback" => drop(tx.execute("ROLLBACK").await),
         "commit" => drop(tx.execute("COMMIT").await),
         "enqueue" => {
-            tx.enqueue(BOOKED.message(id, &Booked { cents: 1 })?).await?;
+            Outbox::new().enqueue(tx, BOOKED.message(id, &Booked { cents: 1 })?).await?;
         }
         "forward" => {
             let mut message = SCRIPTED.message(id, &Scripted { action: "cause".to_owned() })?;
             for (name, value) in &event.headers {
                 message = message.header(name, value);
             }
-            tx.enqueue(message).await?;
+            Outbox::new().enqueue(tx, message).await?;
         }
-        "lose" => drop(tx.enqueue(NOTED.message(id, &"a".repeat(MEBIBYTE))?).await),
+        "lose" => drop(Outbox::new().enqueue(tx, NOTED.message(id, &"a".repeat(MEBIBYTE))?).await),
         "tenant" => {
             contract::set_tenant(tx).await?;
             book(&event, "for the tenant", tx).await?;

@@ -2,11 +2,12 @@
 
 use chrono::{DateTime, NaiveDateTime, Utc};
 use ordered_outbox::NewMessage;
-use ordered_outbox::service::{Error, Event, EventType, HandlerError, Service, Tx};
+use ordered_outbox::service::{Error, Event, EventType, Functions, HandlerError, Service};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
+use sqlx::PgTransaction;
 
 use super::events::book;
 
@@ -70,7 +71,7 @@ impl Kind {
     const fn of<T: Vector>() -> Self {
         Self {
             event_name: T::EVENT.name(),
-            add_function: |service| service.on(T::EVENT, book_meaning::<T>),
+            add_function: |service| service.functions(Functions::new(()).on(T::EVENT, book_meaning::<T>)),
             message: |id, meaning| T::EVENT.message(id, &Payload { value: T::from_meaning(meaning) }),
         }
     }
@@ -99,7 +100,11 @@ pub(super) fn message(kind: &str, aggregate_id: &str, meaning: &str) -> Result<N
     (kind.message)(aggregate_id, meaning)
 }
 
-async fn book_meaning<T: Vector>(event: Event<Payload<T>>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn book_meaning<T: Vector>(
+    (): &(),
+    event: Event<Payload<T>>,
+    tx: &mut PgTransaction<'_>,
+) -> Result<(), HandlerError> {
     book(&event, &event.payload.value.meaning(), tx).await
 }
 

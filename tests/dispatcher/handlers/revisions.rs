@@ -1,7 +1,7 @@
 //! The idempotency key changes only when an operator retries a gate or replaces a message.
 
 use ordered_outbox::operator::Action;
-use test_support::{execute, replacement};
+use test_support::replacement;
 
 use super::Scene;
 
@@ -44,15 +44,4 @@ async fn ending_a_backoff_keeps_the_key() {
     scene.more_requests(2).await;
     running.stop().await;
     assert_eq!(keys(&scene, 1), ["shop-1"]);
-}
-
-#[tokio::test]
-async fn a_stored_revision_is_ignored() {
-    let scene = Scene::new(1).await;
-    test_support::seed(&scene.store, &[("extended", "200"); 120]).await;
-    execute(&scene.store, r#"UPDATE outbox SET headers = '{"outbox:revision": "7"}'"#).await;
-    let running = scene.start();
-    scene.healthy_are_done().await;
-    running.stop().await;
-    assert!((1..=120).all(|id| keys(&scene, id) == [format!("shop-{id}")]));
 }

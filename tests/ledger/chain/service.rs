@@ -3,7 +3,9 @@
 //! Billing bills every other account at once. For the rest it first enqueues a message to itself, with
 //! `handle_own`. So the books must recognize the replays of both ways.
 
-use ordered_outbox::service::{Event, EventType, HandlerError, Tx};
+use ordered_outbox::service::{Event, EventType, HandlerError, Outbox};
+use sqlx::PgTransaction;
+use test_support::WithFunction as _;
 
 use super::{TO_BILLING, TO_BOOKS, apply};
 use crate::entries::Entry;
@@ -27,7 +29,7 @@ async fn orders() {
 #[ignore = "a child process of the chaos run"]
 async fn billing() {
     replica::run("billing", |service, tap| {
-        let function = async move |event: Event<Entry>, tx: &mut Tx<'_>| handle(&tap, event, tx).await;
+        let function = async move |event: Event<Entry>, tx: &mut PgTransaction<'_>| handle(&tap, event, tx).await;
         let service = service.inbox_schema("billing").on(BOOKED, function.clone()).on(DUE, function);
         let route = std::env::var("LEDGER_QUEUE_URL").unwrap_or_else(|_| TO_BOOKS.to_owned());
         service.handle_own("bill").route("account", route).database("books", variable("BOOKS_DATABASE_URL"))
@@ -39,7 +41,7 @@ async fn billing() {
 #[ignore = "a child process of the chaos run"]
 async fn books() {
     replica::run("books", |service, tap| {
-        let function = async move |event: Event<Entry>, tx: &mut Tx<'_>| handle(&tap, event, tx).await;
+        let function = async move |event: Event<Entry>, tx: &mut PgTransaction<'_>| handle(&tap, event, tx).await;
         let service = service.inbox_schema("books").on(INVOICED, function.clone()).on(CHARGED, function);
         match std::env::var("LEDGER_QUEUE_URL") {
             Ok(queue) => service.receive_from(queue),
@@ -49,11 +51,11 @@ async fn books() {
     .await;
 }
 
-async fn handle(tap: &Remote, event: Event<Entry>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn handle(tap: &Remote, event: Event<Entry>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     let entry = event.payload;
     replica::begin(tap, entry, tx).await?;
     if event.name == BOOKED.name() && entry.account % 2 == 1 {
-        tx.enqueue(DUE.message(format!("bills-{}", entry.account), &entry)?).await?;
+        Outbox::new().enqueue(tx, DUE.message(format!("bills-{}", entry.account), &entry)?).await?;
         return Ok(());
     }
     let event_type = if event.name == DUE.name() { BOOKED.name() } else { &event.name };

@@ -48,7 +48,7 @@ pub(super) enum Step {
 pub(super) fn offer(system: &System, state: &State, by: usize, offer: &mut dyn FnMut(Step)) {
     let dispatcher = &state.dispatchers[by];
     if let Some(legs) = dispatcher.request {
-        offer_in_request(system, &state.outbox, by, legs, offer);
+        offer_in_request(system, &state.outbox, legs, offer);
     } else if !dispatcher.lane.is_empty() {
         offer(Step::BeginRequest);
     } else if dispatcher.sent.is_empty() {
@@ -89,7 +89,7 @@ fn offer_claims(system: &System, state: &State, by: usize, offer: &mut dyn FnMut
     }
 }
 
-fn offer_in_request(system: &System, outbox: &Outbox, by: usize, legs: [Leg; 2], offer: &mut dyn FnMut(Step)) {
+fn offer_in_request(system: &System, outbox: &Outbox, legs: [Leg; 2], offer: &mut dyn FnMut(Step)) {
     for inbox in [PAYMENTS, MAIL] {
         match legs[inbox] {
             Leg::Behind => return offer(Step::ReadDebts { inbox }),
@@ -106,17 +106,13 @@ fn offer_in_request(system: &System, outbox: &Outbox, by: usize, legs: [Leg; 2],
             Leg::OffRoute | Leg::Confirmed | Leg::Skipped | Leg::Failed => {}
         }
     }
-    let may_go_on = legs.contains(&Leg::Confirmed) && accepts_debts(system, outbox, by);
+    let may_go_on = legs.contains(&Leg::Confirmed) && accepts_debts(system, outbox);
     offer(if may_go_on { Step::WriteDebts } else { Step::Release });
 }
 
-fn accepts_debts(system: &System, outbox: &Outbox, by: usize) -> bool {
-    let programs = system.scenario.programs;
-    let has_released_lease = (0..programs.len()).any(|it| programs[it] == Program::Released && outbox.route_leases[it]);
+fn accepts_debts(system: &System, outbox: &Outbox) -> bool {
     let is_forgotten = outbox.consumers[MAIL].record == Record::Absent;
-    programs[by] != Program::Released
-        && !(has_released_lease && system.has(Rule::ReleasedLeaseRefusesDebts))
-        && !(is_forgotten && system.has(Rule::DebtsNeedRecord))
+    !(is_forgotten && system.has(Rule::DebtsNeedRecord))
 }
 
 pub(super) fn take(system: &System, state: &mut State, by: usize, step: Step) {
@@ -216,7 +212,7 @@ fn claim(system: &System, state: &mut State, by: usize, with_run: bool) {
     outbox.claimed[1 - by] = outbox.claimed[1 - by] - lane;
     outbox.claimed[by] = outbox.claimed[by] | lane;
     state.dispatchers[by].lane = lane;
-    state.dispatchers[by].flag = system.scenario.programs[by] != Program::Released && raises_flag(system, outbox);
+    state.dispatchers[by].flag = raises_flag(system, outbox);
 }
 
 fn raises_flag(system: &System, outbox: &Outbox) -> bool {

@@ -62,8 +62,7 @@ fn route_step(system: &System, outbox: &Outbox, by: usize) -> Option<Step> {
         return (!system.has(Rule::RefusesSecondLease)).then_some(Step::LoseLease { by });
     }
     match programs[by] {
-        Program::Released if outbox.consumers[MAIL].is_behind && system.has(Rule::RefusesReleasedLease) => None,
-        Program::Released | Program::Current => Some(Step::LeaseWithMail { by }),
+        Program::Current => Some(Step::LeaseWithMail { by }),
         Program::WithoutMail => system.allows(Event::LeavingRoute).then_some(Step::LeaseWithoutMail { by }),
     }
 }

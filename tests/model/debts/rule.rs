@@ -66,10 +66,6 @@ pub(super) enum Rule {
     LeavingMarksBehind,
     /// An inbox that leaves the route keeps the history that was already unlisted.
     LeavingKeepsUnlisted,
-    /// A released dispatcher gets no lease on a route to an inbox that is behind.
-    RefusesReleasedLease,
-    /// No debt is written while a released dispatcher has a route lease.
-    ReleasedLeaseRefusesDebts,
 
     /// An inbox is restored only after the lanes and payments from before its hold have ended.
     RestoreAwaitsSenders,

@@ -7,8 +7,6 @@ pub(super) enum Program {
     Current,
     /// Its route has payments only.
     WithoutMail,
-    /// Version 0.5.0 or older, which knows no debts.
-    Released,
 }
 
 /// How mail comes to be recorded.
@@ -104,6 +102,3 @@ pub(super) const LEAVE_AND_RETURN: Scenario = Scenario {
 pub(super) const LONE_INBOX: Scenario = Scenario { failing: &[PAYMENTS], ..LEAVE_AND_RETURN };
 
 pub(super) const UNDECLARED: Scenario = Scenario { mail_joins: Joins::ByLease, ..LEAVE_AND_RETURN };
-
-pub(super) const UPGRADE: Scenario =
-    Scenario { programs: &[Program::Current, Program::Released], events: &[], ..LEAVE_AND_RETURN };

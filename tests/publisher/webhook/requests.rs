@@ -54,8 +54,8 @@ async fn an_automatic_retry_has_the_same_body() {
 
 #[tokio::test]
 async fn a_revision_changes_the_key_but_not_the_id() {
-    for (headers, key) in [(json!({}), "shop.eu-7"), (json!({ "outbox:revision": "2" }), "shop.eu-7-r2")] {
-        let request = envelope(with_headers(&headers)).await;
+    for (revision, key) in [(0, "shop.eu-7"), (2, "shop.eu-7-r2")] {
+        let request = envelope(Message { revision, ..message() }).await;
         assert_eq!(request.header("idempotency-key"), Some(key));
         assert_eq!(request.header("webhook-id"), Some("shop%2Eeu-7"));
     }
@@ -92,9 +92,8 @@ async fn the_payload_format_encodes_metadata_in_headers() {
 #[tokio::test]
 async fn a_malformed_reserved_header_is_permanent() {
     let handler = Handler::start();
-    for headers in [json!({ "outbox:body": "gzip" }), json!({ "outbox:revision": "1\r\nx: y" })] {
-        assert_eq!(publish(&publisher(config(&handler)), with_headers(&headers)).await.class(), "permanent");
-    }
+    let headers = json!({ "outbox:body": "gzip" });
+    assert_eq!(publish(&publisher(config(&handler)), with_headers(&headers)).await.class(), "permanent");
     assert!(handler.requests().is_empty());
 }
 

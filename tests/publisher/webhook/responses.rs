@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::Origin;
 use ordered_outbox::publisher::webhook::{WebhookConfig, WebhookPublisher};
 use ordered_outbox::{Outcome, Publisher as _, Trouble};
 use test_support::handler::{Handler, Reply};
@@ -21,7 +22,7 @@ async fn respond(reply: Reply) -> (Outcome, Option<Duration>) {
 }
 
 fn error_500(response: &str) -> Outcome {
-    Outcome::Backoff { error: format!("HTTP 500 Internal Server Error; response: {response}") }
+    Outcome::Backoff { error: Origin::Handler.error(format!("HTTP 500 Internal Server Error; response: {response}")) }
 }
 
 #[tokio::test]
@@ -58,7 +59,8 @@ async fn the_marker_makes_a_failure_permanent() {
 async fn the_marker_defers_one_message_and_pauses_no_other() {
     for (status, retry_after, seconds) in [(409, "", 5), (503, "60", 60), (404, "0", 1)] {
         let reply = Reply::status(status).header("outbox-failure", "deferred").header("retry-after", retry_after);
-        let reason = format!("the handler is not ready for it: HTTP {status}; response: no customer");
+        let reason =
+            Origin::Deferral.error(format!("the handler is not ready for it: HTTP {status}; response: no customer"));
         let deferred = Outcome::Defer { delay: Duration::from_secs(seconds), reason };
         assert_eq!(respond(reply.body("no customer")).await, (deferred, None));
     }
@@ -67,7 +69,7 @@ async fn the_marker_defers_one_message_and_pauses_no_other() {
 #[tokio::test]
 async fn an_invalid_payload_is_no_permanent_failure() {
     let reply = Reply::status(422).header("outbox-failure", "invalid").body("carrier is unknown");
-    let reason = "InvalidPayload: HTTP 422; response: carrier is unknown".to_owned();
+    let reason = Origin::InvalidPayload.error("InvalidPayload: HTTP 422; response: carrier is unknown");
     assert_eq!(respond(reply).await, (Outcome::Defer { delay: Duration::from_secs(1), reason }, None));
 }
 

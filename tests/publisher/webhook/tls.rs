@@ -21,7 +21,7 @@ fn mutual(authority: &Authority) -> (Handler, WebhookConfig) {
 
 async fn outage(config: WebhookConfig) -> String {
     match publish(&publisher(config), message()).await {
-        Outcome::Unavailable { trouble: Trouble::Network, error } => error,
+        Outcome::Unavailable { trouble: Trouble::Network, error } => error.to_string(),
         other => panic!("{other:?}"),
     }
 }

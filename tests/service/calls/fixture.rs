@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ordered_outbox::service::{Event, EventType, Functions, HandlerError, Service};
 use sqlx::PgTransaction;
+use test_support::WithFunction as _;
 use test_support::eventually;
 
 use crate::fixture::{App, STEP, book, without_timeouts};

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ordered_outbox::service::{Event, HandlerError, Service, Tx};
+use ordered_outbox::service::{Event, HandlerError, Service};
+use sqlx::PgTransaction;
+use test_support::WithFunction as _;
 use test_support::program;
 
 use super::fixture::{Bank, CHARGE, LONG, Response, has_entries, has_failed, let_pass, shop};
@@ -126,7 +128,7 @@ async fn an_expired_lease_counts_as_a_call_even_after_a_refusal() {
 
 #[tokio::test]
 async fn the_try_of_a_function_without_a_call_counts_as_a_call() {
-    async fn defer(_: Event<String>, _: &mut Tx<'_>) -> Result<(), HandlerError> {
+    async fn defer(_: Event<String>, _: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
         Err(HandlerError::deferred("500", LONG))
     }
 

@@ -6,6 +6,7 @@ use ordered_outbox::NewMessage;
 use ordered_outbox::service::{Event, EventType, HandlerError, Service};
 use sqlx::PgTransaction;
 use sqlx::postgres::PgPoolOptions;
+use test_support::WithFunction as _;
 use test_support::eventually;
 
 use super::fixture::{Bank, CHARGE, LONG, Response, has_entries, has_failed, shop};

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ordered_outbox::service::Service;
+use test_support::WithFunction as _;
 use test_support::program;
 
 use super::fixture::{Bank, CHARGE, Response, has_entries, has_failed, let_pass, shop};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ordered_outbox::service::{Event, FailureKind, Functions, HandlerError, Service};
 use sqlx::PgTransaction;
-use test_support::{eventually, program};
+use test_support::{WithFunction as _, eventually, program};
 
 use super::fixture::{Bank, CHARGE, Response, has_entries, has_failed, let_pass, shop};
 use crate::fixture::{App, STEP, Started, assert_has, book, message, start, without_timeouts};

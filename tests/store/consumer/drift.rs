@@ -15,11 +15,6 @@ async fn each_change_is_reported_until_its_remedy_is_applied() {
         ),
         ("DROP TABLE outbox_consumer_redriven", "public.outbox_consumer_redriven is missing", SCHEMA),
         ("ALTER FUNCTION outbox_deduplicate RESET ALL", "function public.outbox_deduplicate", SCHEMA),
-        (
-            "CREATE OR REPLACE FUNCTION outbox_consume(aggregate_id text, id bigint) RETURNS boolean RETURN false",
-            "function public.outbox_consume",
-            SCHEMA,
-        ),
     ];
     for (postgres, _) in Postgres::all() {
         let it = Fixture::with(postgres, SCHEMA).await;

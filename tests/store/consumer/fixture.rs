@@ -74,16 +74,10 @@ impl Fixture {
         results.join(" ")
     }
 
-    pub(super) async fn consume(&self, aggregate_id: &str, id: i64) -> bool {
-        let query = sqlx::query_scalar("SELECT outbox_consume($1, $2)").bind(aggregate_id).bind(id);
-        query.fetch_one(&self.pool).await.unwrap()
-    }
-
+    /// What a replica with the legacy form does.
     pub(super) async fn is_new(&self, aggregate_id: &str, id: i64) -> bool {
-        let mut tx = self.pool.begin().await.unwrap();
-        let is_new = without_inbox::is_new(&mut tx, aggregate_id, id).await.unwrap();
-        tx.commit().await.unwrap();
-        is_new
+        let query = sqlx::query(include_str!("released/is_new.sql")).bind(aggregate_id).bind(id);
+        query.fetch_optional(&self.pool).await.unwrap().is_some()
     }
 
     pub(super) async fn admitted(&self) -> Vec<Delivery> {

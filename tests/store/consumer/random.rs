@@ -220,8 +220,7 @@ async fn old_and_new_replicas_apply_nothing_twice() {
         for step in 0..150 {
             let id = step / 2 + rng.random_range(1..6);
             let is_new = match rng.random_range(0..5) {
-                0 => db.is_new("42", id).await,
-                1 => db.consume("42", id).await,
+                0 | 1 => db.is_new("42", id).await,
                 2 => db.receive([redriven(order(id))]).await == "new",
                 _ => db.receive([order(id)]).await == "new",
             };

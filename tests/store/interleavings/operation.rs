@@ -6,7 +6,7 @@ use ordered_outbox::internals::{
     self, ClaimRequest, Extension, Finalized, Look, Settlement, Verdict, claim_for_handler, claim_live,
 };
 use ordered_outbox::operator::{Action, OperatorError};
-use ordered_outbox::store::{Answer, AnswerError, HoldError, HoldKind, NewContents, Repair};
+use ordered_outbox::store::{Answer, AnswerError, HoldError, HoldKind, NewContents, NewFields};
 use ordered_outbox::{Message, MessageId, Store};
 use test_support::{LEASE, request, seed};
 
@@ -35,7 +35,7 @@ pub(crate) enum Operation {
     Retry,
     Replace,
     /// A  through `outbox_repair`.
-    Repair,
+    NewFields,
     Skip,
     Hold,
     Unhold,
@@ -61,7 +61,7 @@ impl Operation {
         Self::Reap,
         Self::Retry,
         Self::Replace,
-        Self::Repair,
+        Self::NewFields,
         Self::Skip,
         Self::Hold,
         Self::Unhold,
@@ -156,12 +156,12 @@ impl Operation {
                 answered(internals::resolve_one(store, head, Answer::Retry).await);
             }
             Self::Replace => {
-                answered(internals::resolve_one(store, head, Answer::Replace("{}")).await);
+                answered(internals::resolve_one(store, head, test_support::EMPTY_REPLACEMENT).await);
             }
-            Self::Repair => {
-                let mut repair = Repair::default();
-                repair.event_type = Some("fixed");
-                let action = Action::repair(NewContents::default(), repair, "ann", "it was wrong").unwrap();
+            Self::NewFields => {
+                let mut fields = NewFields::default();
+                fields.event_type = Some("fixed");
+                let action = Action::replace_fields(NewContents::default(), fields, "ann", "it was wrong").unwrap();
                 let result = action.apply(store, head).await;
                 let has_failed =
                     matches!(result, Err(OperatorError::Store(_) | OperatorError::Resolve(AnswerError::Store(_))));

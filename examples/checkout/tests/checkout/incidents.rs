@@ -131,7 +131,7 @@ impl Shop {
         let shutdown = CancellationToken::new();
         let mut pipelines = JoinSet::new();
         for service in services {
-            let service = service.configure(|config| {
+            let service = service.configure(move |config| {
                 config.patience.max_attempts = max_attempts;
                 config.patience.backoff.cap = Duration::from_secs(2);
             });

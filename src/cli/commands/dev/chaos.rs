@@ -119,7 +119,7 @@ impl Chaos {
         if !outcome.is_published() {
             return (outcome, None);
         }
-        (Outcome::TimedOut { error: "--chaos lost the handler's response".to_owned() }, Some(Step::ResponseLost))
+        (Outcome::TimedOut { error: "--chaos lost the handler's response".into() }, Some(Step::ResponseLost))
     }
 
     async fn duplicate(&self, destination: &Destination, message: &Message) -> (Outcome, Option<Step>) {
@@ -138,7 +138,7 @@ impl Chaos {
 
 /// Spends no attempt, and does not count against the handler.
 fn again() -> Outcome {
-    Outcome::Defer { delay: Duration::ZERO, reason: ROLLED_BACK.to_owned() }
+    Outcome::Defer { delay: Duration::ZERO, reason: ROLLED_BACK.to_owned().into() }
 }
 
 fn list(tables: &BTreeSet<String>) -> String {
@@ -151,14 +151,8 @@ async fn post(webhook: &WebhookPublisher, destination: &Destination, message: &M
 
 fn fate(outcome: &Outcome) -> String {
     match outcome {
-        Outcome::Published { .. } => "got a 2xx".to_owned(),
-        Outcome::Backoff { error }
-        | Outcome::Defer { reason: error, .. }
-        | Outcome::Permanent { error }
-        | Outcome::Unavailable { error, .. }
-        | Outcome::TimedOut { error }
-        | Outcome::Unclassified { error } => format!("failed: {error}"),
-        Outcome::Untried => "was not sent".to_owned(),
+        _ if outcome.is_published() => "got a 2xx".to_owned(),
+        _ => outcome.error().map_or_else(|| "was not sent".to_owned(), |error| format!("failed: {error}")),
     }
 }
 

@@ -14,7 +14,8 @@ use crate::dispatcher::finalizer::statements::Settlement;
 use crate::display::text::{messages, one_line};
 use crate::inspect::gates::Gate;
 use crate::message::{Message, MessageId};
-use crate::model::outcome::{ErrorCode, Verdict, deferral_reason, without_verdict};
+use crate::model::error_code::ErrorCode;
+use crate::model::outcome::{Verdict, deferral_reason, without_verdict};
 use crate::model::shell::shell_word;
 use crate::store::quoted;
 

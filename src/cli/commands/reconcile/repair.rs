@@ -23,6 +23,7 @@ use crate::display::suggestion::completed;
 use crate::display::text::{messages, one_line};
 use crate::input::values::{Rate, name, not_blank};
 use crate::inspect;
+use crate::model::gate_kind::GateKind;
 use crate::model::locator::Locator;
 use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
@@ -33,9 +34,6 @@ use crate::restore::{Filter, Mandate, Overrides, Peer, Repair, RepairReport, Rep
 use crate::store::Login;
 
 const REPAIR: &str = "Repair";
-
-/// The cause of a late message, as `outbox blocked` shows it: the key of the error that an inbox stores.
-const LATE_CAUSE: &str = "5aa42312";
 
 #[derive(Args, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
@@ -313,7 +311,7 @@ fn result_text(result: &RepairReport) -> String {
 }
 
 fn late_advice(report: &RepairReport, inbox: &Locator) -> Option<String> {
-    let key = LATE_CAUSE;
+    let key = GateKind::LateArrival.code();
     report.backfills.iter().any(|route| route.late > 0).then(|| {
         format!(
             "late: a later message was tried first. If it has not taken effect, this restores the order:\n    {}\n  \

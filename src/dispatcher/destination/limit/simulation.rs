@@ -10,7 +10,6 @@ use tokio::time::Instant;
 use super::{ConcurrencyLimit, RequestEnding};
 use crate::model::bottleneck::DecreaseCause;
 use crate::model::outcome::Outcome;
-use crate::model::reply::Reply;
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -349,6 +348,6 @@ fn neither_a_queue_nor_timeouts_lower_the_limit_below_its_minimum() {
 
 #[test]
 fn a_batch_that_ends_with_a_failure_is_measured_too() {
-    let outcomes = [Outcome::published(), Outcome::Backoff { error: String::new() }, Outcome::Untried];
-    assert_eq!(RequestEnding::of(&outcomes, &[Reply::None; 3], false), RequestEnding::Applied(2));
+    let outcomes = [Outcome::published(), Outcome::Backoff { error: "".into() }, Outcome::Untried];
+    assert_eq!(RequestEnding::of(&outcomes, false), RequestEnding::Applied(2));
 }

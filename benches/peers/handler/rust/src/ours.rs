@@ -2,20 +2,21 @@
 
 use std::{env, future};
 
-use ordered_outbox::service::{Event, EventType, HandlerError, Outbox, Service, Tx};
+use ordered_outbox::service::{Event, EventType, Functions, HandlerError, Outbox, Service};
 use sqlx::postgres::PgPoolOptions;
+use sqlx::PgTransaction;
 
 use crate::{Change, book, connect, ready};
 
 const CHANGED: EventType<Change> = EventType::new("order", "OrderChanged");
 
-async fn handle(event: Event<Change>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn handle((): &(), event: Event<Change>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     Ok(book(&event.payload, tx).await?)
 }
 
 pub async fn run(route: impl FnOnce(Service) -> Service) -> anyhow::Result<()> {
     let pool = connect(PgPoolOptions::new()).await?;
-    let mut service = route(Service::new("shop", pool).on(CHANGED, handle));
+    let mut service = route(Service::new("shop", pool).functions(Functions::new(()).on(CHANGED, handle)));
     if env::var_os("BATCHING").is_some() {
         service = service.batching(true);
     }

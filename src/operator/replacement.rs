@@ -1,7 +1,4 @@
-//! Repair: a replacement that the database validates as a whole message.
-//!
-//! `replace.sql` stays beside `outbox_repair`, which would reject replacements that released programs
-//! accept.
+//! A replacement, which the database validates as a whole message.
 
 use serde_json::json;
 use sqlx::PgConnection;
@@ -16,7 +13,7 @@ use crate::store::{Store, StoreError, failed};
 /// What a replacement changes besides [`NewContents`]. The default changes nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Repair<'a> {
+pub struct NewFields<'a> {
     /// The new aggregate type, which may select another destination.
     pub aggregate_type: Option<&'a str>,
     /// The new aggregate id. If the old one is invalid, its later messages move too.
@@ -27,8 +24,8 @@ pub struct Repair<'a> {
     pub is_text: bool,
 }
 
-/// The result of a repair.
-pub(crate) enum Repaired {
+/// The result of a replacement.
+pub(crate) enum Replacement {
     /// It is pending. These later messages moved to its new aggregate.
     Done { moved: Vec<MessageId> },
     /// Nothing changed, for this reason.
@@ -43,21 +40,21 @@ pub(super) async fn placeholders(store: &Store, ids: &[MessageId]) -> Result<Vec
     Ok(inspect::gate_kinds(store, ids).await?.ids_of(GateKind::InvalidContent))
 }
 
-/// Repairs one blocked head. `audit` is the operator and the reason; without it, this is a dry run.
-pub(super) async fn repair_gate(
+/// Replaces one blocked head. `audit` is the operator and the reason; without it, this is a dry run.
+pub(crate) async fn replace_head(
     store: &Store,
     tx: &mut PgConnection,
     (death, status): (&Death, Status),
     contents: NewContents<'_>,
-    repair: Repair<'_>,
+    fields: NewFields<'_>,
     audit: Option<(&str, &str)>,
-) -> Result<Repaired, StoreError> {
+) -> Result<Replacement, StoreError> {
     let changes = json!({
         "status": status,
-        "aggregate_type": repair.aggregate_type,
-        "aggregate_id": repair.aggregate_id,
-        "event_type": repair.event_type,
-        "is_text": repair.is_text,
+        "aggregate_type": fields.aggregate_type,
+        "aggregate_id": fields.aggregate_id,
+        "event_type": fields.event_type,
+        "is_text": fields.is_text,
         "payload": contents.payload,
         "headers": contents.headers,
         "without_headers": contents.without_headers,
@@ -65,7 +62,7 @@ pub(super) async fn repair_gate(
 
     let (by, reason) = audit.unzip();
     let row = sqlx::query_file!(
-        "src/operator/sql/repair.sql",
+        "src/operator/sql/replace.sql",
         death.id,
         death.lease_version,
         changes,
@@ -78,8 +75,8 @@ pub(super) async fn repair_gate(
     .map_err(failed("replace"))?;
 
     Ok(match (row.problem, row.repaired.split_first()) {
-        (Some(problem), _) => Repaired::Rejected(problem),
-        (None, Some((_, moved))) => Repaired::Done { moved: moved.to_vec() },
-        (None, None) => Repaired::Changed,
+        (Some(problem), _) => Replacement::Rejected(problem),
+        (None, Some((_, moved))) => Replacement::Done { moved: moved.to_vec() },
+        (None, None) => Replacement::Changed,
     })
 }

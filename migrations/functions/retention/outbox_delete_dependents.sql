@@ -1,7 +1,7 @@
 -- This trigger function deletes what belongs to a deleted message.
 --
 -- Execute: owner
-CREATE OR REPLACE FUNCTION outbox_delete_replaced() RETURNS trigger
+CREATE OR REPLACE FUNCTION outbox_delete_dependents() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     IF TG_OP = 'TRUNCATE' THEN
