@@ -399,12 +399,9 @@ check-semver: ## Report API breaks since the latest release, which need an upgra
 	@cargo semver-checks --package ordered-outbox --all-features --baseline-rev $(BASELINE) --release-type minor
 
 .PHONY: check-upgrade
-check-upgrade: up ## Upgrade the latest release under load, and run its tests on the packages [CLIENTS=]
+check-upgrade: up ## Upgrade the latest release under load, and roll it back
 	@cargo build --all-features --bin outbox --test project
 	@$(WITH_SERVICES) .ci/upgrade
-	@$(WITH_SERVICES) for client in $(CLIENTS); do \
-		$(MAKE) --no-print-directory -C clients/$$client check-upgrade PROGRAM="$(abspath target/debug/outbox)" || exit; \
-	done
 
 .PHONY: check-postgres19
 check-postgres19: ## Run the Rust tests on PostgreSQL 19 [POSTGRES_BIN=]

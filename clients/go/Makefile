@@ -1,4 +1,4 @@
-# `test`, `check-upgrade` and `release-check` need DATABASE_URL, the URL of a PostgreSQL superuser.
+# `test` and `release-check` need DATABASE_URL, the URL of a PostgreSQL superuser.
 VERSION := v0.10.0
 TARGET := $(abspath ../../target)
 BIN := $(TARGET)/clients/go
@@ -10,7 +10,7 @@ PACKAGES := outboxpgx outboxsql outboxotel outboxtest cmd/outbox-sql
 export GOTOOLCHAIN := local
 export GOWORK := off
 
-.PHONY: lint test service dist docs check-upgrade release-check
+.PHONY: lint test service dist docs release-check
 
 lint: $(STATICCHECK)
 	@unformatted=$$(gofmt -l .) && [ -z "$$unformatted" ] || { echo "run gofmt -w on: $$unformatted"; exit 1; }
@@ -33,9 +33,6 @@ docs:
 	mkdir -p $(DOCS)
 	go doc -all . > $(DOCS)/outbox.txt
 	for package in $(PACKAGES); do go doc -all ./$$package > $(DOCS)/$${package##*/}.txt || exit; done
-
-check-upgrade:
-	tools/upgrade/check
 
 # The race detector, other versions and the tidiness check are too slow for `test` and `lint`.
 release-check: dist

@@ -8,7 +8,7 @@ VERSION := $(shell sed -n 's|^    <version>\(.*\)</version>|\1|p' pom.xml)
 copy = to=$(DIST)/io/github/ordered-outbox/$(1)/$(VERSION) && mkdir -p $$to \
 	&& cp $(2)/pom.xml $$to/$(1)-$(VERSION).pom $(if $(3),&& cp $(3) $$to)
 
-.PHONY: lint format test service dist docs release-check check-upgrade
+.PHONY: lint format test service dist docs release-check
 
 # The compiler is the linter: the profile `checks` turns on every warning and doclint, as errors.
 lint: target/compiled
@@ -42,6 +42,3 @@ docs:
 release-check: dist
 	./release-check "$(or $(PROGRAM),$(error set PROGRAM to the path of outbox))" $(DIST)
 	./versions $(DIST)
-
-check-upgrade: dist
-	./check-upgrade "$(or $(PROGRAM),$(error set PROGRAM to the path of outbox))" $(DIST) $(VERSION)

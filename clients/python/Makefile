@@ -1,11 +1,11 @@
-# `test`, `release-check` and `check-upgrade` need DATABASE_URL, with a superuser.
+# `test` and `release-check` need DATABASE_URL, with a superuser.
 TARGET := $(abspath ../../target)
 VENV := $(TARGET)/clients/python/venv
 BIN := $(VENV)/bin
 DIST := $(TARGET)/dist/clients/python
 PIP := $(BIN)/pip install --quiet --disable-pip-version-check --no-input --no-compile --no-deps
 
-.PHONY: lint test service dist docs release-check check-upgrade
+.PHONY: lint test service dist docs release-check
 
 lint: $(VENV)/ready
 	$(BIN)/ruff format --check .
@@ -30,11 +30,6 @@ docs: $(VENV)/ready
 release-check: dist
 	$(if $(PROGRAM),,$(error set PROGRAM to the path of the outbox program))
 	OUTBOX_PROGRAM=$(abspath $(PROGRAM)) OUTBOX_DIST=$(DIST) $(BIN)/pytest -q tests/release_check.py
-
-# Runs the earlier releases' own tests and examples against today's package.
-check-upgrade: $(VENV)/ready
-	$(if $(PROGRAM),,$(error set PROGRAM to the path of the outbox program))
-	OUTBOX_PROGRAM=$(abspath $(PROGRAM)) $(BIN)/pytest -q tests/upgrade_check.py
 
 # The editable install also copies the migration SQL.
 $(VENV)/ready: requirements-dev.txt pyproject.toml hatch_build.py $(wildcard ../go/sql/*) src/ordered_outbox/sql

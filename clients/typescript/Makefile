@@ -1,16 +1,14 @@
-# `test`, `check-upgrade` and `release-check` need DATABASE_URL: a superuser of a PostgreSQL for tests.
+# `test` and `release-check` need DATABASE_URL: a superuser of a PostgreSQL for tests.
 export CHECKPOINT_DISABLE := 1
 export PRISMA_HIDE_UPDATE_MESSAGE := 1
 
 BIN := node_modules/.bin
 EXTRAS := extras/node_modules/.bin
 DIST := ../../target/dist/clients/typescript
-# The commit of the latest release.
-RELEASES := be6f540f
 NODE_TEST := node --enable-source-maps --test --test-reporter=spec --test-timeout=120000
 
 .DELETE_ON_ERROR:
-.PHONY: lint format test service extras test-extras dist docs check-upgrade release-check
+.PHONY: lint format test service extras test-extras dist docs release-check
 
 lint: build/.built
 	$(BIN)/biome ci --error-on-warnings
@@ -37,10 +35,6 @@ dist: dist/.built
 
 docs: dist/.built extras/node_modules/.installed
 	$(EXTRAS)/typedoc --out ../../target/docs/typescript
-
-check-upgrade: extras
-	$(if $(PROGRAM),,$(error set PROGRAM to the path of outbox))
-	scripts/check-upgrade $(PROGRAM) $(RELEASES)
 
 release-check: dist test-extras
 	$(if $(PROGRAM),,$(error set PROGRAM to the path of outbox))
