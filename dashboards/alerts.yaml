@@ -602,31 +602,6 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxreceivegap
           console_url: *overview
 
-      # The same for receivers of 0.4.0, which store no gap. One usually finds it when it starts after
-      # an outage, before its first scrape. "Up to", because not every offset holds a record.
-      - alert: OutboxRecordsExpired
-        expr: |
-          sum by (namespace, outbox, queue) (
-            (
-              max_over_time(outbox_receive_expired_total{job="outbox"}[1h])
-              unless last_over_time(outbox_receive_expired_total{job="outbox"}[1d] offset 1h) > 0
-            ) or (
-              outbox_receive_expired_total{job="outbox"} > 0
-              and on (namespace, instance) time() - process_start_time_seconds < 3600
-            ) or increase(outbox_receive_expired_total{job="outbox"}[1h])
-          ) > 0
-          unless on (namespace, outbox) last_over_time(outbox_receive_gaps{job="outbox"}[1h])
-        labels:
-          severity: page
-        annotations:
-          summary: >-
-            {{ with $labels.outbox }}{{ . }}: {{ end }}Records of {{ $labels.queue }} expired before
-            they were read: up to {{ $value | printf "%.0f" }}.
-          description: >-
-            Later records continue without them. Run `outbox reconcile`, and resend what is missing.
-          runbook_url: docs/operations/runbook.md#outboxrecordsexpired
-          console_url: *overview
-
       # A ticket: the events are kept, and block nothing. `for` covers a deployment that adds the function.
       - alert: OutboxUnhandledEvents
         expr: |
@@ -1214,7 +1189,7 @@ groups:
             aggregate was sent, within an hour: {{ $value | printf "%.0f" }}.
           description: >-
             A producer writes without the order guard. Consumers store late messages until an
-            operator admits them; legacy consumers drop them.
+            operator admits them.
           runbook_url: docs/operations/runbook.md#outboxorderinversion
           console_url: *overview
 

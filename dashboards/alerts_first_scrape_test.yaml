@@ -11,7 +11,6 @@ tests:
       - {series: 'outbox_dedup_window_exceeded_total{job="outbox", instance="a"}', values: &new '_x5 3 stale'}
       - {series: 'outbox_order_gaps_total{job="outbox", instance="a"}', values: *new}
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *new}
-      - {series: 'outbox_receive_expired_total{job="outbox", instance="a", queue="kafka:a"}', values: *new}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *new}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *new}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *new}
@@ -23,7 +22,6 @@ tests:
           - {labels: '{alertname="OutboxDuplicatesPossible", severity="ticket"}', value: 1}
           - {labels: '{alertname="OutboxOrderGap", severity="ticket"}', value: 1}
           - {labels: '{alertname="OutboxOrderInversion", severity="page"}', value: 1}
-          - {labels: '{alertname="OutboxRecordsExpired", severity="page"}', value: 1}
           - {labels: '{alertname="OutboxStrandedHeads", severity="ticket"}', value: 1}
           - {labels: '{alertname="OutboxUnclassified", severity="ticket"}', value: 1}
           - {labels: '{alertname="OutboxUnsafeAttributes", severity="page"}', value: 1}
@@ -37,7 +35,6 @@ tests:
       - {series: 'outbox_dedup_window_exceeded_total{job="outbox", instance="a"}', values: &back '0 stale _x68 3x5'}
       - {series: 'outbox_order_gaps_total{job="outbox", instance="a"}', values: *back}
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *back}
-      - {series: 'outbox_receive_expired_total{job="outbox", instance="a", queue="kafka:a"}', values: *back}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *back}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *back}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *back}
@@ -52,7 +49,6 @@ tests:
       - {series: 'outbox_dedup_window_exceeded_total{job="outbox", instance="a"}', values: &same '3x135'}
       - {series: 'outbox_order_gaps_total{job="outbox", instance="a"}', values: *same}
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *same}
-      - {series: 'outbox_receive_expired_total{job="outbox", instance="a", queue="kafka:a"}', values: *same}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *same}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *same}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *same}
@@ -70,7 +66,6 @@ tests:
       - {series: 'outbox_dedup_window_exceeded_total{job="outbox", instance="a"}', values: &further '3x69 4x5'}
       - {series: 'outbox_order_gaps_total{job="outbox", instance="a"}', values: *further}
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *further}
-      - {series: 'outbox_receive_expired_total{job="outbox", instance="a", queue="kafka:a"}', values: *further}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *further}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *further}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *further}
@@ -86,7 +81,6 @@ tests:
       - {series: 'outbox_dedup_window_exceeded_total{job="outbox", instance="a"}', values: &gap '3x4 stale _x64 3x5'}
       - {series: 'outbox_order_gaps_total{job="outbox", instance="a"}', values: *gap}
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *gap}
-      - {series: 'outbox_receive_expired_total{job="outbox", instance="a", queue="kafka:a"}', values: *gap}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *gap}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *gap}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *gap}
@@ -101,7 +95,6 @@ tests:
       - {series: 'outbox_dedup_window_exceeded_total{job="outbox", instance="a"}', values: &old '3x75'}
       - {series: 'outbox_order_gaps_total{job="outbox", instance="a"}', values: *old}
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *old}
-      - {series: 'outbox_receive_expired_total{job="outbox", instance="a", queue="kafka:a"}', values: *old}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *old}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *old}
       - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *old}

@@ -325,29 +325,26 @@ tests:
       - series: 'outbox_receiver_lag_messages{job="outbox", namespace="prod", outbox="billing", instance="a", queue="kafka:orders"}'
         values: '900x125'
       - {series: 'outbox_received_total{job="outbox", namespace="prod", outbox="billing", instance="a", result="stored"}', values: '0+1x125'}
-      - series: 'outbox_receive_expired_total{job="outbox", namespace="prod", outbox="billing", instance="a", queue="kafka:orders"}'
-        values: '0+1x125'
+      - {series: 'outbox_receive_gaps{job="outbox", namespace="prod", outbox="billing", instance="a"}', values: '1x125'}
       # Its neighbour on the same topic, with the same lag at a higher rate.
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", namespace="prod", outbox="shipping", instance="a"}', values: '1+60x125'}
       - series: 'outbox_receiver_lag_messages{job="outbox", namespace="prod", outbox="shipping", instance="a", queue="kafka:orders"}'
         values: '900x125'
       - {series: 'outbox_received_total{job="outbox", namespace="prod", outbox="shipping", instance="a", result="stored"}', values: '0+9000x125'}
-      - series: 'outbox_receive_expired_total{job="outbox", namespace="prod", outbox="shipping", instance="a", queue="kafka:orders"}'
-        values: '0x125'
+      - {series: 'outbox_receive_gaps{job="outbox", namespace="prod", outbox="shipping", instance="a"}', values: '0x125'}
       # Its namesake in another namespace, with the same instance name.
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", namespace="staging", outbox="billing", instance="a"}', values: '1+60x125'}
       - series: 'outbox_receiver_lag_messages{job="outbox", namespace="staging", outbox="billing", instance="a", queue="kafka:orders"}'
         values: '900x125'
       - {series: 'outbox_received_total{job="outbox", namespace="staging", outbox="billing", instance="a", result="stored"}', values: '0+9000x125'}
-      - series: 'outbox_receive_expired_total{job="outbox", namespace="staging", outbox="billing", instance="a", queue="kafka:orders"}'
-        values: '0x125'
+      - {series: 'outbox_receive_gaps{job="outbox", namespace="staging", outbox="billing", instance="a"}', values: '0x125'}
     promql_expr_test:
       - expr: *firing
         eval_time: 125m
         exp_samples:
           - {labels: '{alertname="OutboxReceiverLagging", severity="page", namespace="prod", outbox="billing", queue="kafka:orders"}', value: 1}
           - {labels: '{alertname="OutboxReceiverLagging", severity="ticket", namespace="prod", outbox="billing", queue="kafka:orders"}', value: 1}
-          - {labels: '{alertname="OutboxRecordsExpired", severity="page", namespace="prod", outbox="billing", queue="kafka:orders"}', value: 1}
+          - {labels: '{alertname="OutboxReceiveGap", severity="page", namespace="prod", outbox="billing"}', value: 1}
 
   - name: a stale sample is compared within its outbox
     interval: 30s

@@ -669,7 +669,7 @@ tests:
               summary: 'Messages committed after a later one of their aggregate was sent, within an hour: 1.'
               description: >-
                 A producer writes without the order guard. Consumers store late messages until an
-                operator admits them; legacy consumers drop them.
+                operator admits them.
               runbook_url: docs/operations/runbook.md#outboxorderinversion
               console_url: http://127.0.0.1:9470/
       - eval_time: 64m
@@ -720,7 +720,7 @@ tests:
               summary: 'Messages committed after a later one of their aggregate was sent, within an hour: 2.'
               description: >-
                 A producer writes without the order guard. Consumers store late messages until an
-                operator admits them; legacy consumers drop them.
+                operator admits them.
               runbook_url: docs/operations/runbook.md#outboxorderinversion
               console_url: http://127.0.0.1:9470/
       - {eval_time: 73m, alertname: OutboxStrandedHeads}
@@ -1807,10 +1807,8 @@ tests:
     input_series:
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '0+60x130'}
       - {series: 'outbox_receive_gaps{job="outbox", instance="a"}', values: '0 2x120 0x9'}
-      - {series: 'outbox_receive_expired_total{job="outbox", instance="a", queue="kafka:orders"}', values: '0 40x130'}
     alert_rule_test:
       - {eval_time: 0m, alertname: OutboxReceiveGap}
-      - {eval_time: 2m, alertname: OutboxRecordsExpired}
       - eval_time: 120m
         alertname: OutboxReceiveGap
         exp_alerts:
@@ -1821,61 +1819,6 @@ tests:
               runbook_url: docs/operations/runbook.md#outboxreceivegap
               console_url: http://127.0.0.1:9470/
       - {eval_time: 125m, alertname: OutboxReceiveGap}
-
-  - name: expired records page for an hour
-    interval: 1m
-    input_series:
-      - series: 'outbox_receive_expired_total{job="outbox", instance="a", queue="kafka:orders"}'
-        values: '0x64 40x65'
-    alert_rule_test:
-      - {eval_time: 64m, alertname: OutboxRecordsExpired}
-      - eval_time: 65m
-        alertname: OutboxRecordsExpired
-        exp_alerts:
-          - exp_labels: {severity: page, queue: "kafka:orders"}
-            exp_annotations:
-              summary: "Records of kafka:orders expired before they were read: up to 40."
-              description: >-
-                Later records continue without them. Run `outbox reconcile`, and resend what is missing.
-              runbook_url: docs/operations/runbook.md#outboxrecordsexpired
-              console_url: http://127.0.0.1:9470/
-      - {eval_time: 126m, alertname: OutboxRecordsExpired}
-
-  - name: records that expired before the first scrape page
-    interval: 1m
-    input_series:
-      - series: 'outbox_receive_expired_total{job="outbox", instance="a", queue="kafka:orders"}'
-        values: '40x65'
-    alert_rule_test:
-      - eval_time: 1m
-        alertname: OutboxRecordsExpired
-        exp_alerts:
-          - exp_labels: {severity: page, queue: "kafka:orders"}
-            exp_annotations:
-              summary: "Records of kafka:orders expired before they were read: up to 40."
-              description: >-
-                Later records continue without them. Run `outbox reconcile`, and resend what is missing.
-              runbook_url: docs/operations/runbook.md#outboxrecordsexpired
-              console_url: http://127.0.0.1:9470/
-      - {eval_time: 61m, alertname: OutboxRecordsExpired}
-
-  - name: they page too if the receiver returns at its old address after an outage
-    interval: 1m
-    input_series:
-      - series: 'outbox_receive_expired_total{job="outbox", instance="a", queue="kafka:orders"}'
-        values: '0x4 stale _x69 40x3'
-    alert_rule_test:
-      - {eval_time: 70m, alertname: OutboxRecordsExpired}
-      - eval_time: 76m
-        alertname: OutboxRecordsExpired
-        exp_alerts:
-          - exp_labels: {severity: page, queue: "kafka:orders"}
-            exp_annotations:
-              summary: "Records of kafka:orders expired before they were read: up to 40."
-              description: >-
-                Later records continue without them. Run `outbox reconcile`, and resend what is missing.
-              runbook_url: docs/operations/runbook.md#outboxrecordsexpired
-              console_url: http://127.0.0.1:9470/
 
   - name: an open breaker on a Kafka topic mentions repartitioning
     interval: 1m
