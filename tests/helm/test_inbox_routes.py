@@ -116,10 +116,8 @@ class Sending(unittest.TestCase):
     def test_an_external_inbox_is_neither_run_nor_migrated(self) -> None:
         self.assertEqual(render(MINIMAL, values(EXTERNAL)).keys(), render(MINIMAL).keys())
 
-    def test_the_defaults_of_an_older_chart_suffice(self) -> None:
-        older = {"defaults.database.receiver": None}
-        self.assertEqual(render(MINIMAL, values(EXTERNAL | older)), render(MINIMAL, values(EXTERNAL)))
-        self.assertEqual(render(TWO_SERVICES, values(older | {"externalInboxes": None})), render(TWO_SERVICES))
+    def test_external_inboxes_can_be_blank(self) -> None:
+        self.assertEqual(render(TWO_SERVICES, values({"externalInboxes": None})), render(TWO_SERVICES))
 
 
 class Receiving(unittest.TestCase):

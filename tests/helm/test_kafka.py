@@ -92,12 +92,6 @@ class Connecting(unittest.TestCase):
         connection = {"brokers": ["kafka:9093"], "sasl": "plain", "password": {"secret": "a"}}
         self.assertEqual(render(SHARDS, values({"defaults.kafka": connection})), render(SHARDS))
 
-    def test_the_defaults_of_an_older_chart_suffice(self) -> None:
-        older = {"defaults.kafka": None, "console.kafka": None, "networkPolicy.egress.kafka": None}
-        own = {"brokers": ["a:1"], "sasl": "plain", "username": "a", "password": {"secret": "a"}, "ca": {"secret": "a"}}
-        flat = {"outboxes.shop": {"queueUrl": "kafka:orders", "kafka": own}, "networkPolicy.enabled": False}
-        self.assertEqual(render(MINIMAL, values(flat | older)), render(MINIMAL, values(flat)))
-
     def test_only_components_that_use_kafka_reach_the_brokers(self) -> None:
         self.assertEqual(
             reaching_brokers(render(KAFKA, values(CONSOLE | {"console.resend": False}))), {"dispatcher", "receiver"}

@@ -137,6 +137,12 @@ class Mistakes(unittest.TestCase):
         self.rejects({"defaults": {"replicas": None}}, "replicas")
         self.rejects({"defaults": {"migration": {"enabled": None}}}, "enabled")
 
+    def test_a_blank_default_leaves_no_secret_without_its_key(self) -> None:
+        self.rejects({"defaults": {"database": {"receiver": None}}}, "receiver")
+        self.rejects({"defaults": {"webhook": {"ca": None}}}, "webhook")
+        self.rejects({"defaults": {"kafka": None}}, "kafka")
+        self.rejects({"defaults": {"kafka": {"password": None}}}, "password")
+
     def test_no_entries(self) -> None:
         self.rejects({"image": {"repository": "outbox"}}, "list at least one entry", ())
 

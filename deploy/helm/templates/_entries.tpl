@@ -26,7 +26,6 @@ An inbox without a queue is a `receiver` too, so that it keeps its Deployment wh
   {{- end -}}
   {{- $entry := deepCopy $.Values.defaults -}}
   {{- $_ := set $entry "image" (deepCopy $.Values.image) -}}
-  {{- $_ := set $entry "kafka" ($entry.kafka | default dict) -}}
   {{- if or (eq $component "receiver") $own.routes $own.embeddedHandler ($own.webhook).url (include "outbox.hasDebeziumRoutes" (dict "kafka" $own.kafka "queueUrl" $entry.queueUrl)) -}}
     {{- $_ := unset $entry "queueUrl" -}}
   {{- end -}}

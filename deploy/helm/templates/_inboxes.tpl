@@ -71,7 +71,7 @@ program's `destination`, and a `login` unless it uses its own.
   {{- $hasOwnLogin = and (eq $ours $theirs) (not ((get $values.inboxes $name).database).receiver) -}}
 {{- else if hasKey ($values.externalInboxes | default dict) $name -}}
   {{- $inbox = dict "path" (print "externalInboxes." $name) "database" (deepCopy $values.defaults.database) -}}
-  {{- $_ := unset ($inbox.database.receiver | default dict) "secret" -}}
+  {{- $_ := unset $inbox.database.receiver "secret" -}}
   {{- include "outbox.merge" (list $inbox (get $values.externalInboxes $name)) -}}
 {{- else -}}
   {{- fail (printf "%s sends to an unknown inbox, %q: after `inbox:`, write the name of an entry in `inboxes` or `externalInboxes`" $outbox.path $name) -}}
@@ -85,8 +85,6 @@ program's `destination`, and a `login` unless it uses its own.
   {{- if eq $name "outbox" -}}
     {{- fail (printf "%s would share OUTBOX_DATABASE_AUTH with %s: rename the inbox" $inbox.path $outbox.path) -}}
   {{- end -}}
-  {{- /* `helm upgrade --reuse-values` keeps the defaults of an older chart, which lack this role. */ -}}
-  {{- $_ := merge $inbox.database (dict "receiver" (dict "key" "receiver")) -}}
   {{- $login := include "outbox.login" (list $inbox "receiver") | fromJson -}}
   {{- dict "destination" (printf "inbox:%s@%s" $inbox.database.schema $name) "login" $login | toJson -}}
 {{- end -}}

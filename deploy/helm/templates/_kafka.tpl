@@ -21,17 +21,16 @@
   {{- $_ := set $env "OUTBOX_KAFKA_OAUTH_URL" $kafka.oauthUrl -}}
   {{- $_ := set $env "OUTBOX_KAFKA_OAUTH_SCOPE" $kafka.oauthScope -}}
 {{- end -}}
-{{- $client := ($kafka.clientCertificate).secret -}}
-{{- /* `helm upgrade --reuse-values` keeps the defaults of an older chart, which lack these keys. */ -}}
+{{- $client := $kafka.clientCertificate.secret -}}
 {{- $files := dict
-  "ca" (dict "secret" ($kafka.ca).secret "key" (($kafka.ca).key | default "ca.crt"))
+  "ca" $kafka.ca
   "cert" (dict "secret" $client "key" "tls.crt")
   "key" (dict "secret" $client "key" "tls.key")
-  "properties" (dict "secret" ($kafka.clientProperties).secret "key" (($kafka.clientProperties).key | default "client.properties"))
+  "properties" $kafka.clientProperties
 -}}
 {{- if include "outbox.kafkaNeedsPassword" $kafka -}}
   {{- $_ := set $env "OUTBOX_KAFKA_USERNAME" $kafka.username -}}
-  {{- $_ := set $files "password" (dict "secret" ($kafka.password).secret "key" (($kafka.password).key | default "password")) -}}
+  {{- $_ := set $files "password" $kafka.password -}}
 {{- end -}}
 {{- range $file, $reference := $files -}}
   {{- if $reference.secret -}}
@@ -57,7 +56,7 @@
 {{- if and .Values.console.enabled .Values.console.resend -}}
 {{- range include "outbox.entries" . | fromJson -}}
   {{- if and (eq .component "receiver") (hasPrefix "kafka:" (include "outbox.resendTarget" .)) -}}
-    {{- $kafka = deepCopy ($.Values.defaults.kafka | default dict) -}}
+    {{- $kafka = deepCopy $.Values.defaults.kafka -}}
     {{- include "outbox.merge" (list $kafka ($.Values.console.kafka | default dict)) -}}
     {{- $_ := set $kafka "brokers" ($kafka.brokers | default list) -}}
   {{- end -}}

@@ -58,11 +58,11 @@
 {{- if include "outbox.webhooks" . }}
   {{- $_ := set $env "OUTBOX_WEBHOOK_FORMAT" .webhook.format }}
   {{- $_ := set $env "OUTBOX_WEBHOOK_QUOTE_IDEMPOTENCY_KEY" .webhook.quoteIdempotencyKey }}
-  {{- $client := (.webhook.clientCertificate).secret }}
+  {{- $client := .webhook.clientCertificate.secret }}
   {{- range $file, $reference := dict
     "secret" .webhook.signingSecret
     "headers" .webhook.headers
-    "ca" (dict "secret" (.webhook.ca).secret "key" ((.webhook.ca).key | default "ca.crt"))
+    "ca" .webhook.ca
     "cert" (dict "secret" $client "key" "tls.crt")
     "key" (dict "secret" $client "key" "tls.key")
   }}
