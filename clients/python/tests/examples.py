@@ -7,7 +7,7 @@ import shlex
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
@@ -48,10 +48,10 @@ def eventually(probe: Callable[[], T]) -> T:
     return result
 
 
-def post(port: int, path: str, body: bytes | None = None, headers: Mapping[str, str] | None = None) -> int | None:
+def post(port: int, path: str) -> int | None:
     """The response's status, or None if nothing listens yet."""
     with suppress(ConnectionRefusedError), closing(http.client.HTTPConnection("127.0.0.1", port, timeout=30)) as client:
-        client.request("POST", path, body, headers or {})
+        client.request("POST", path)
         return client.getresponse().status
     return None
 

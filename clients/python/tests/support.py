@@ -16,6 +16,7 @@ from ordered_outbox._schema import newest_version
 
 SECRET = "whsec_" + "B" * 43 + "="
 NEWEST = newest_version()
+REQUIRED = 50
 BOOK = "INSERT INTO ledger VALUES (1)"
 
 

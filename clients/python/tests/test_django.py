@@ -347,7 +347,7 @@ def test_a_routed_write_fails_the_rollback_check(inbox, entries, routed, databas
 def test_a_message_on_another_alias_fails_the_check(inbox, database):
     inbox.on(PAID)(lambda event, tx: Outbox().enqueue(connections["other"], MESSAGE) and None)
     with transaction.atomic("other"):
-        connections["other"].cursor().execute(outbox_sql())
+        connections["other"].cursor().execute(outbox_sql(version=NEWEST))
         with pytest.raises(AssertionError, match=r"to the outbox \(in the database 'other'\)"), in_a_test_case():
             deliver(inbox, connection, MESSAGE)
         transaction.set_rollback(True, "other")
@@ -420,7 +420,7 @@ def test_the_system_check_names_the_missing_migration(tmp_path, monkeypatch):
         with override_settings(MIGRATION_MODULES={"auth": "shop_migrations"}):
             return checks.run_checks(tags=["ordered_outbox"])
 
-    [warning] = check_after("first", "migrations.RunSQL(outbox_sql('my shop'))")
+    [warning] = check_after("first", "migrations.RunSQL(outbox_sql('my shop', version=50))")
     assert f"outbox_sql('my shop', version={NEWEST})" in warning.hint
     assert check_after("second", warning.hint.partition("operation ")[2]) == []
 

@@ -56,7 +56,7 @@ def test_the_timeout_ends_a_lock_wait(url, tx):
 def test_an_older_schema_is_refused(url, database):
     database.execute(inbox_sql("before_receive", version=40))
     inbox = Inbox(lambda: psycopg.connect(url), secrets=SECRET, schema="before_receive")
-    with pytest.raises(OutdatedSchemaError, match="needs 41"):
+    with pytest.raises(OutdatedSchemaError, match="needs 50"):
         inbox.receive(**external_event())
     database.execute("DROP SCHEMA before_receive CASCADE")
 

@@ -1,6 +1,4 @@
-import json
 from contextlib import nullcontext
-from datetime import UTC, datetime
 from io import StringIO
 
 import psycopg
@@ -11,10 +9,9 @@ from alembic.migration import MigrationContext
 from alembic.operations import Operations
 from libraries import engine_for
 from sqlalchemy import NullPool
-from standardwebhooks import Webhook
-from support import BOOK, NEWEST, PAID, SCANNED, SECRET, Paid, count, new_database
+from support import NEWEST, PAID, REQUIRED, SCANNED, SECRET, Paid, external_event, new_database
 
-from ordered_outbox import EventType, Inbox, Outbox, OutdatedSchemaError, inbox_sql, outbox_sql
+from ordered_outbox import Inbox, Outbox, OutdatedSchemaError, inbox_sql, outbox_sql
 from ordered_outbox.alembic import migrate_inbox, migrate_outbox
 from ordered_outbox.testing import assert_enqueued, deliver
 
@@ -25,8 +22,8 @@ ODD_NAME = "Ü '\"\\ %s :a $1 {0} $outbox_script$"
 def test_alembic_installs_under_any_name():
     with new_database() as url, engine_for(url, poolclass=NullPool).begin() as tx:
         with Operations.context(MigrationContext.configure(tx)):
-            migrate_inbox(ODD_NAME + " in")
-            migrate_outbox(ODD_NAME)
+            migrate_inbox(ODD_NAME + " in", version=NEWEST)
+            migrate_outbox(ODD_NAME, version=NEWEST)
         outbox, inbox = Outbox(ODD_NAME), Inbox(nullcontext, secrets=SECRET, schema=ODD_NAME + " in")
         inbox.on(PAID)(lambda event, tx: outbox.enqueue(tx, MESSAGE) and None)
         with assert_enqueued(outbox, tx, MESSAGE):
@@ -37,8 +34,8 @@ def test_alembic_prints_the_sql_unchanged():
     output = StringIO()
     options = {"as_sql": True, "output_buffer": output}
     with Operations.context(MigrationContext.configure(dialect_name="postgresql", opts=options)):
-        migrate_outbox()
-    assert output.getvalue().strip() == outbox_sql().strip()
+        migrate_outbox(version=NEWEST)
+    assert output.getvalue().strip() == outbox_sql(version=NEWEST).strip()
 
 
 def test_the_startup_check_fails_if_the_inbox_would_discard_a_handled_type(tx):
@@ -55,22 +52,22 @@ def test_the_startup_check_fails_if_the_inbox_would_discard_a_handled_type(tx):
 
 def test_a_migration_can_be_repeated(tx):
     message_id = Outbox().enqueue(tx, MESSAGE)
-    tx.execute(outbox_sql())
-    tx.execute(inbox_sql())
+    tx.execute(outbox_sql(version=NEWEST))
+    tx.execute(inbox_sql(version=NEWEST))
     assert tx.execute("SELECT id FROM outbox").fetchall() == [(message_id,)]
 
 
 @pytest.mark.parametrize("name", ["", "a\0", "ü" * 32])
 def test_an_impossible_name_is_refused(name):
     with pytest.raises(ValueError, match="63 bytes"):
-        outbox_sql(name)
+        outbox_sql(name, version=NEWEST)
 
 
-@pytest.mark.parametrize(("change", "found"), [("SET DEFAULT 18", "version 18"), ("DROP DEFAULT", "an old version")])
+@pytest.mark.parametrize(("change", "found"), [("SET DEFAULT 49", "version 49"), ("DROP DEFAULT", "an old version")])
 def test_an_old_schema_is_named(tx, change, found):
     tx.execute(f"ALTER TABLE outbox_migrations ALTER version {change}")
     remedy = rf"add a migration that runs outbox_sql\('public', version={NEWEST}\)"
-    with pytest.raises(OutdatedSchemaError, match=f"has {found}, but this call needs 19: {remedy}"):
+    with pytest.raises(OutdatedSchemaError, match=f"has {found}, but this package needs 50: {remedy}"):
         Outbox().enqueue(tx, MESSAGE)
 
 
@@ -80,13 +77,18 @@ def test_an_unknown_version_is_refused(version):
         outbox_sql(version=version)
 
 
-def test_a_migration_without_a_version_installs_37(tx):
-    tx.execute(inbox_sql("old"))
+def test_a_migration_installs_its_version(tx):
+    tx.execute(inbox_sql("old", version=37))
     assert tx.execute("SELECT max(version) FROM old.outbox_migrations").fetchone() == (37,)
 
 
+def test_a_migration_must_name_its_version():
+    with pytest.raises(TypeError, match="version"):
+        outbox_sql()
+
+
 def test_the_startup_check_logs_a_missing_migration(tx, caplog):
-    tx.execute("ALTER TABLE outbox_migrations ALTER version SET DEFAULT 37")
+    tx.execute(f"ALTER TABLE outbox_migrations ALTER version SET DEFAULT {REQUIRED}")
     Outbox().check(tx)
     assert f"outbox_sql('public', version={NEWEST})" in caplog.text
 
@@ -96,57 +98,18 @@ def test_the_startup_check_refuses_a_missing_inbox(tx):
         Inbox(lambda: nullcontext(tx), secrets=SECRET, schema="other").check()
 
 
-def install(connection, script, version):
-    connection.execute(
-        script.replace("last_version CONSTANT integer := 37", f"last_version CONSTANT integer := {version}")
-    )
-
-
-def test_version_19_takes_all_but_binary_bodies():
-    outbox = Outbox()
-    messages = [MESSAGE, EventType("Noted", aggregate_type="order", payload=str)("order-1", "a", ordered=False)]
-    with new_database() as url, psycopg.connect(url) as tx:
-        install(tx, outbox_sql(), 19)
-        with assert_enqueued(outbox, tx, *messages):
-            outbox.enqueue_many(tx, messages)
-        with pytest.raises(OutdatedSchemaError, match="has version 19, but this call needs 37"):
-            outbox.enqueue(tx, SCANNED("order-1", b"1"))
-
-
-def test_version_36_delivers_in_a_test(tx):
-    install(tx, inbox_sql("old"), 36)
-    inbox = Inbox(nullcontext, secrets=SECRET, schema="old")
-    inbox.on(PAID)(lambda event, tx: tx.execute(BOOK) and None)
-    deliver(inbox, tx, MESSAGE)
-    assert count(tx, "ledger") == 1
-
-
-def test_version_30_handles_an_event():
+def test_the_required_version_suffices():
+    messages = [MESSAGE, SCANNED("order-1", b"1")]
     with new_database() as url, psycopg.connect(url, autocommit=True) as database:
-        install(database, inbox_sql(), 30)
-        inbox = Inbox(lambda: psycopg.connect(url), secrets=SECRET)
-        inbox.ignore(PAID)
-        assert inbox.respond(*request_without_helper(database)).status == 204
-        assert count(database, "inbox.outbox_applied") == 1
-
-
-def request_without_helper(database):
-    """`outbox_test_request` exists from version 36."""
-    [(key,)] = database.execute("""
-        INSERT INTO inbox.outbox (aggregate_type, aggregate_id, event_type, payload, headers)
-        VALUES ('order', 'order-1', 'Paid', '{}',
-                '{"outbox:source": "a", "outbox:id": "1", "outbox:time": "2026-01-31T08:00:00Z"}')
-        RETURNING coalesce((SELECT source FROM inbox.outbox_identity), inbox.outbox_location()) || '-' || id""")
-    now = datetime.now(UTC)
-    attributes = {"id": "1", "source": "a", "type": "Paid", "subject": "order-1", "aggregatetype": "order"}
-    attributes |= {"time": now.isoformat(), "idempotencykey": key, "datacontenttype": "application/json", "data": {}}
-    body = json.dumps(attributes)
-    signature = Webhook(SECRET).sign("1", now, body)
-    return body.encode(), {
-        "webhook-id": "1",
-        "webhook-timestamp": str(int(now.timestamp())),
-        "webhook-signature": signature,
-    }
+        database.execute(outbox_sql(version=REQUIRED))
+        database.execute(inbox_sql(version=REQUIRED))
+        outbox, inbox = Outbox(), Inbox(lambda: psycopg.connect(url), secrets=SECRET)
+        inbox.on(PAID)(lambda event, tx: outbox.enqueue_many(tx, messages) and None)
+        inbox.check()
+        with database.transaction(), assert_enqueued(outbox, database, *messages):
+            deliver(inbox, database, MESSAGE)
+        assert inbox.receive(**external_event())
+        assert inbox.receive_or_skip(**external_event(type="Disputed"))
 
 
 ALEMBIC_ENV = """
@@ -161,13 +124,13 @@ ALEMBIC_REVISION = """
 from ordered_outbox.alembic import migrate_inbox
 revision, down_revision, SCHEMA = "1", None, "billing"
 def upgrade():
-    migrate_inbox(SCHEMA)
+    migrate_inbox(SCHEMA, version=50)
 """
 
 
 @pytest.fixture
 def project(tmp_path):
-    """The configuration of an Alembic project whose database has version 37 of an inbox."""
+    """The configuration of an Alembic project whose database has version 50 of an inbox."""
     config = Config(tmp_path / "alembic.ini")
     command.init(config, str(tmp_path / "scripts"))
     (tmp_path / "scripts/env.py").write_text(ALEMBIC_ENV)

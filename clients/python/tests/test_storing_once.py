@@ -4,7 +4,7 @@ from contextlib import nullcontext
 
 import psycopg
 import pytest
-from support import NEWEST, PAID, SECRET, Paid, new_database
+from support import NEWEST, PAID, REQUIRED, SECRET, Paid, new_database
 
 from ordered_outbox import Inbox, Outbox, OutdatedSchemaError, outbox_sql
 from ordered_outbox.testing import assert_enqueued, deliver
@@ -54,7 +54,7 @@ def test_the_rollback_check_finds_a_message_outside_the_transaction(inbox, tx, o
 
 
 def test_an_old_schema_needs_the_migration_of_the_outbox(inbox, tx, caplog):
-    tx.execute("ALTER TABLE outbox_migrations ALTER version SET DEFAULT 37")
+    tx.execute(f"ALTER TABLE outbox_migrations ALTER version SET DEFAULT {REQUIRED}")
     inbox.check()
     assert f"outbox_sql('public', version={NEWEST})" in caplog.text
 

@@ -15,7 +15,7 @@ from alembic.autogenerate.api import AutogenContext
 from alembic.operations import MigrateOperation
 from alembic.operations.ops import OpContainer, UpgradeOps
 
-from ._schema import FIRST_VERSION, Installation, newest_version, outdated
+from ._schema import Installation, newest_version, outdated
 
 # The usual alembic.ini shows Alembic's loggers, and disables the others.
 log = logging.getLogger("alembic.ordered_outbox")
@@ -26,7 +26,7 @@ _DEFAULT_SCHEMAS = {"migrate_outbox": "public", "migrate_inbox": "inbox"}
 class _Upgrade(OpContainer):
     """As an empty container, it is written to a new revision, but is no difference for `alembic check`.
 
-    The check must pass, because the package works with every version that a revision can install.
+    The check must pass, because the package does not need the newest version.
     """
 
     def __init__(self, function: str, call: str) -> None:
@@ -81,6 +81,6 @@ def _installed_by(revision: ModuleType) -> Iterator[Installation]:
             case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name)) if name in _DEFAULT_SCHEMAS:
                 keywords = {keyword.arg: value_of(keyword.value) for keyword in call.keywords}
                 schema = value_of(call.args[0]) if call.args else keywords.get("schema", _DEFAULT_SCHEMAS[name])
-                version = keywords.get("version", FIRST_VERSION)
+                version = keywords.get("version")
                 if isinstance(schema, str) and isinstance(version, int) and None not in keywords:
                     yield Installation(name.removeprefix("migrate_"), schema, version)

@@ -18,7 +18,7 @@ from ._errors import (
     TransactionError,
 )
 from ._http import Response, failure
-from ._schema import HANDLE, Schema
+from ._schema import Schema
 
 log = logging.getLogger("ordered_outbox")
 
@@ -81,7 +81,7 @@ class Attempt:
         if not await driver.in_transaction():
             raise TransactionError("the inbox needs transactions: give it an engine without AUTOCOMMIT")
         self._enter(Stage.RECORDING)
-        await self._schema.check(driver, HANDLE)
+        await self._schema.check(driver)
         is_new, transaction_id = await self._record(driver, key)
         self._enter(Stage.HANDLING)
         if is_new:

@@ -174,10 +174,6 @@ class Message:
     _is_tombstone: bool = field(repr=False)
     _changed_field: str | None = field(repr=False)
 
-    @property
-    def _is_binary(self) -> bool:
-        return BINARY_HEADER in self._headers
-
     def _describe_change(self) -> str:
         return (
             f"in {self.type.name}, {self._changed_field} would reach the handler with another value: use a type "

@@ -19,7 +19,7 @@ from ._errors import TransactionError, UnknownEventTypeError
 from ._events import Event, EventType
 from ._http import AsgiApp, Response, WsgiApp, failure
 from ._receive import ExternalEvent, store
-from ._schema import HANDLE, Schema
+from ._schema import Schema
 from ._tracing import in_trace_of
 
 P = TypeVar("P")
@@ -98,12 +98,12 @@ class BaseInbox(ABC, Generic[Tx, Result]):
     async def _check(self) -> None:
         handled = [name for (name, _), function in self._routes.items() if function]
         async with self._connection() as tx:
-            await self._schema.check_at_startup(self._driver(tx), HANDLE)
+            await self._schema.check_at_startup(self._driver(tx))
             await self._schema.check_event_types(self._driver(tx), handled)
 
-    async def _receive(self, event: ExternalEvent, is_handled: bool | None = None) -> bool:
+    async def _receive(self, event: ExternalEvent, is_skipped: bool = False) -> bool:
         async with self._connection() as tx:
-            return await store(self._driver(tx), self._schema, self._timeout, event, is_handled)
+            return await store(self._driver(tx), self._schema, self._timeout, event, is_skipped)
 
     async def _receive_or_skip(self, event: ExternalEvent) -> bool:
         if not self._routes:
@@ -112,7 +112,7 @@ class BaseInbox(ABC, Generic[Tx, Result]):
                 "that handles them, or call receive"
             )
         routes = [(event.type, event.aggregate_type), (event.type, None)]
-        return await self._receive(event, is_handled=any(known in routes for known in self._routes))
+        return await self._receive(event, is_skipped=not any(known in routes for known in self._routes))
 
     async def _respond(self, clock: Clock, body: bytes, headers: Mapping[str, str]) -> Response:
         allows_several = self._allows_several()
@@ -216,8 +216,7 @@ class Inbox(BaseInbox[Tx, None]):
         """Stores an external event, such as a provider's webhook, and commits. The dispatcher then delivers it.
 
         Returns false for a repeat of `source` and `id`.
-        Acknowledge it either way. `body` is text or UTF-8 bytes. It needs schema version 41 and the
-        inbox's receiver role.
+        Acknowledge it either way. `body` is text or UTF-8 bytes. It needs the inbox's receiver role.
 
         Raises `InvalidMessageError` if an argument breaks a limit, and `TransactionError` if a
         transaction is open on the inbox's connection.
@@ -230,7 +229,7 @@ class Inbox(BaseInbox[Tx, None]):
         """Like `receive`, but an event that this inbox neither handles nor ignores is stored as skipped.
 
         So a provider's new event type blocks nothing. `outbox status` counts such events, and
-        `outbox unskip` has them applied later. It needs schema version 43.
+        `outbox unskip` has them applied later.
         """
         return _sync.run(self._receive_or_skip(ExternalEvent(source, id, aggregate_type, aggregate_id, type, body)))
 

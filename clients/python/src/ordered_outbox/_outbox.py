@@ -14,7 +14,7 @@ from ._drivers import Driver, driver_for
 from ._drivers.errors import typed_errors
 from ._errors import InvalidMessageError, NoTransactionError
 from ._events import Message
-from ._schema import BINARY, ENQUEUE, Schema
+from ._schema import Schema
 from ._tracing import handled_event, headers_with_trace
 from ._writes import Enqueued, recordings
 
@@ -53,11 +53,11 @@ class Outbox:
 
     def check(self, tx: object) -> None:
         """For startup: raises `OutdatedSchemaError` if `enqueue` would, and logs a missing migration."""
-        _sync.run(self._schema.check_at_startup(driver_for(tx, is_async=False, remedy="use acheck"), ENQUEUE))
+        _sync.run(self._schema.check_at_startup(driver_for(tx, is_async=False, remedy="use acheck")))
 
     async def acheck(self, tx: object) -> None:
         """`check` for an async connection or session."""
-        await self._schema.check_at_startup(driver_for(tx, is_async=True, remedy="use check"), ENQUEUE)
+        await self._schema.check_at_startup(driver_for(tx, is_async=True, remedy="use check"))
 
     def enqueue(self, tx: object, message: Message, *, allow_no_transaction: bool = False) -> int:
         """Writes a message, and returns its id. Its aggregate stays locked until the transaction ends."""
@@ -116,7 +116,7 @@ class Outbox:
                 "If there is no such change, pass allow_no_transaction=True"
             )
         async with nullcontext() if is_open else driver.transaction():
-            await self._schema.check(driver, BINARY if any(message._is_binary for message in messages) else ENQUEUE)
+            await self._schema.check(driver)
             # The change's row locks come before the aggregate's, or two transactions could deadlock.
             await driver.autoflush()
             with typed_errors():

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from ._drivers import Driver
 from ._drivers.errors import typed_errors
 from ._errors import InvalidMessageError, TransactionError
-from ._schema import RECEIVE, RECEIVE_OR_SKIP, Schema
+from ._schema import Schema
 
 # PostgreSQL then releases the aggregate's lock even if this process is stuck.
 _LIMITS = """
@@ -28,8 +28,8 @@ class ExternalEvent(NamedTuple):
     body: str | bytes
 
 
-async def store(driver: Driver, schema: Schema, seconds: float, event: ExternalEvent, is_handled: bool | None) -> bool:
-    """`is_handled` is None if the event is to reach the handler whatever its type."""
+async def store(driver: Driver, schema: Schema, seconds: float, event: ExternalEvent, is_skipped: bool) -> bool:
+    """A skipped event is stored, but reaches no handler."""
     values = [_text(name, value) for name, value in event._asdict().items()]
     if not await driver.can_commit():
         raise TransactionError(
@@ -40,8 +40,8 @@ async def store(driver: Driver, schema: Schema, seconds: float, event: ExternalE
     async with driver.transaction():
         await driver.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
         await driver.fetch(_LIMITS, str(math.ceil(seconds * 1000)))
-        await schema.check(driver, RECEIVE if is_handled is None else RECEIVE_OR_SKIP)
-        function = "outbox_receive_unhandled_event" if is_handled is False else "outbox_receive_event"
+        await schema.check(driver)
+        function = "outbox_receive_unhandled_event" if is_skipped else "outbox_receive_event"
         query = f"SELECT {schema.identifier}.{function}($1, $2, $3, $4, $5, $6)"
         with typed_errors():
             [[is_stored]] = await driver.write(query, *values)

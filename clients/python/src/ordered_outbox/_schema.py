@@ -14,10 +14,13 @@ from ._errors import OutdatedSchemaError
 log = logging.getLogger("ordered_outbox")
 
 FIRST_VERSION = 37
-"""The oldest version that a migration can install, and the one that it installs if it names none."""
+"""The oldest version that a migration can install. Committed migrations name it."""
 
-# The oldest version that has what each use needs.
-ENQUEUE, HANDLE, DELIVER, BINARY, RECEIVE, RECEIVE_OR_SKIP, CHECK_EVENT_TYPES = 19, 30, 36, 37, 41, 43, 63
+REQUIRED_VERSION = 50
+"""The oldest version that this package works with."""
+
+# It added outbox_discarded_among.
+_EVENT_TYPES_VERSION = 63
 
 _LAST_VERSION = re.compile(r"(?<=last_version CONSTANT integer := )\d+")
 _TITLE = re.compile(r"^-- ordered_outbox: (outbox|inbox) (\d+) in (.+)$", re.MULTILINE)
@@ -40,16 +43,15 @@ _DISCARDED = (
 )
 
 
-def outbox_sql(schema: str = "public", *, version: int = FIRST_VERSION) -> str:
+def outbox_sql(schema: str = "public", *, version: int) -> str:
     """One statement that installs or upgrades an outbox. It is safe to repeat. Run it without parameters.
 
-    It stops at `version`, so a migration means the same after you upgrade this package. Omitting
-    `version` is deprecated, and always means 37.
+    It stops at `version`, so a migration means the same after you upgrade this package.
     """
     return Schema(schema, "outbox").migration(version)
 
 
-def inbox_sql(schema: str = "inbox", *, version: int = FIRST_VERSION) -> str:
+def inbox_sql(schema: str = "inbox", *, version: int) -> str:
     """`outbox_sql` for an inbox."""
     return Schema(schema, "inbox").migration(version)
 
@@ -107,8 +109,8 @@ class Schema:
         title = f"-- ordered_outbox: {self._kind} {version} in " + self._escaped("\\")
         return title + "\n" + script.replace("'OUTBOX_SCHEMA'", "E'" + self._escaped("\\u") + "'", 1)
 
-    async def check(self, driver: Driver, needed: int) -> None:
-        if self._version >= needed:
+    async def check(self, driver: Driver) -> None:
+        if self._version >= REQUIRED_VERSION:
             return
         rows = await driver.fetch(_VERSION, self._name)
         if not rows:
@@ -117,18 +119,18 @@ class Schema:
                 remedy += "; if it is your outbox's schema, install only the outbox"
             raise OutdatedSchemaError(f"schema {self._name!r} has no {self._kind}: correct the name, {remedy}")
         self._has_outbox = rows[0][1] == "outbox"
-        if (version := int(rows[0][0])) < needed:
+        if (version := int(rows[0][0])) < REQUIRED_VERSION:
             found = f"version {version}" if version else "an old version"
             raise OutdatedSchemaError(
-                f"schema {self._name!r} has {found}, but this call needs {needed}: {self._remedy()}"
+                f"schema {self._name!r} has {found}, but this package needs {REQUIRED_VERSION}: {self._remedy()}"
             )
         self._version = version
 
-    async def check_at_startup(self, driver: Driver, needed: int) -> None:
+    async def check_at_startup(self, driver: Driver) -> None:
         self._version = 0
         # In a block of its own, so that it leaves no transaction open.
         async with driver.transaction():
-            await self.check(driver, needed)
+            await self.check(driver)
         if self._version < newest_version():
             log.warning(
                 "schema %r has version %d, which is not the newest: %s", self._name, self._version, self._remedy()
@@ -136,7 +138,7 @@ class Schema:
 
     async def check_event_types(self, driver: Driver, handled: list[str]) -> None:
         """Raises if the inbox would discard an event type that has a function."""
-        if self._version < CHECK_EVENT_TYPES:
+        if self._version < _EVENT_TYPES_VERSION:
             return
         async with driver.transaction():
             [(problem,)] = await driver.fetch(_DISCARDED.format(self.identifier), json.dumps(handled))

@@ -7,18 +7,18 @@ warning, and `alembic revision --autogenerate` writes the missing call.
 from alembic import op
 
 from . import _alembic_check  # noqa: F401
-from ._schema import FIRST_VERSION, inbox_sql, outbox_sql
+from ._schema import inbox_sql, outbox_sql
 
 __all__ = ["migrate_inbox", "migrate_outbox"]
 
 
-def migrate_outbox(schema: str = "public", *, version: int = FIRST_VERSION) -> None:
-    """Installs or upgrades an outbox. Omitting `version` is deprecated, and always means 37."""
+def migrate_outbox(schema: str = "public", *, version: int) -> None:
+    """Installs or upgrades an outbox to `version`."""
     _execute(outbox_sql(schema, version=version))
 
 
-def migrate_inbox(schema: str = "inbox", *, version: int = FIRST_VERSION) -> None:
-    """Installs or upgrades an inbox. Omitting `version` is deprecated, and always means 37."""
+def migrate_inbox(schema: str = "inbox", *, version: int) -> None:
+    """Installs or upgrades an inbox to `version`."""
     _execute(inbox_sql(schema, version=version))
 
 

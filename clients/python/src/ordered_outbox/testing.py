@@ -20,7 +20,6 @@ from ._events import CAUSE_HEADER, Message
 from ._inbox import AsyncInbox, BaseInbox, Inbox
 from ._outbox import Outbox
 from ._rollback_check import rollback_check as _rollback_check
-from ._schema import BINARY, DELIVER, ENQUEUE
 from ._tracing import TRACE_HEADERS
 from ._writes import recording
 
@@ -83,7 +82,7 @@ async def adeliver(inbox: AsyncInbox[_Tx], tx: _Tx, message: Message, *, rollbac
 async def _deliver(inbox: BaseInbox[Any, Any], tx: object, message: Message, has_check: bool) -> None:
     _require_exact(message)
     driver = inbox._driver(tx)
-    await inbox._schema.check(driver, BINARY if message._is_binary else DELIVER)
+    await inbox._schema.check(driver)
     [(body, headers)] = await driver.fetch(
         _REQUEST.format(schema=inbox._schema.identifier),
         message.type.aggregate_type,
@@ -139,7 +138,7 @@ class assert_enqueued:  # noqa: N801
         self._driver = driver
         # In a block of its own, so that it leaves no transaction open for the code under test.
         async with driver.transaction():
-            await self._schema.check(driver, ENQUEUE)
+            await self._schema.check(driver)
             [(self._last_id, self._began)] = await driver.fetch(_LAST_ID.format(schema=self._schema.identifier))
         self._recording = ExitStack()
         self._writes = self._recording.enter_context(recording())
