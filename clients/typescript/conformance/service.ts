@@ -158,7 +158,7 @@ export async function serve<Tx>(driver: Driver<Tx>, server: string): Promise<voi
     context.setGlobalContextManager(new AsyncLocalStorageContextManager());
     const outbox = new Outbox(driver.adapter, { schema: "messages" });
     const inbox = newInbox(driver, outbox);
-    await Promise.all([outbox.checkSchema(Scanned), inbox.checkSchema()]);
+    await Promise.all([outbox.checkSchema(), inbox.checkSchema()]);
     const port = Number(process.env.PORT);
     if (server === "express") {
         const { default: express } = await import("express");

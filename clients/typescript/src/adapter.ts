@@ -14,9 +14,6 @@ export interface Adapter<Tx> {
     /** Runs `body` in a savepoint. Needed only if the driver must know of savepoints. */
     savepoint?<T>(tx: Tx, body: (tx: Tx) => Promise<T>): Promise<T>;
 
-    /** @deprecated Remove it. It is never called, because every event has a transaction of its own. */
-    canShareTransaction?(): boolean;
-
     /** A view of `tx` that reports to `guard`. */
     guard(tx: Tx, guard: Guard): Tx;
 }

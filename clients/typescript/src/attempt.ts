@@ -12,7 +12,7 @@ import {
 } from "./errors.js";
 import { APPLIED, failure, type Reply } from "./http.js";
 import { hasPendingCall } from "./pending.js";
-import { NEEDED_VERSION, type Schema } from "./schema.js";
+import type { Schema } from "./schema.js";
 
 /** The reply, and the error behind it. */
 export interface Outcome {
@@ -49,7 +49,7 @@ export class Attempt<Tx> {
     /** When the transaction had begun. A pooler such as PgBouncer assigns its connection only then. */
     #connectedAt: number | undefined;
     readonly #shortcuts: Shortcuts = {
-        firstStatement: () => (this.schema.isKnownToHave(NEEDED_VERSION.handle) ? this.#firstStatement() : undefined),
+        firstStatement: () => (this.schema.isChecked ? this.#firstStatement() : undefined),
     };
 
     constructor(
@@ -113,7 +113,7 @@ export class Attempt<Tx> {
     async #record(session: Session<Tx>): Promise<Recorded> {
         this.#phase = "recording";
         if (this.#shortcuts.firstRow) return Object.values(this.#shortcuts.firstRow) as Recorded;
-        await this.schema.check(session, NEEDED_VERSION.handle);
+        await this.schema.check(session);
         return session.row(...this.#firstStatement());
     }
 

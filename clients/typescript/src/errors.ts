@@ -32,7 +32,7 @@ export class LockTimeoutError extends OutboxError {
     override name = "LockTimeoutError";
 }
 
-/** The schema is not installed, or is older than this call needs. */
+/** The schema is not installed, or is older than this package needs. */
 export class OutdatedSchemaError extends OutboxError {
     static {
         shareClass(OutdatedSchemaError, "OutdatedSchemaError");

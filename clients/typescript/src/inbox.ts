@@ -7,7 +7,7 @@ import { OutboxError } from "./errors.js";
 import type { EventDefinition, ReceivedEvent } from "./event.js";
 import { BODY_WAS_READ, failure, MAX_BODY_BYTES, type Reply, readBody } from "./http.js";
 import { type ExternalEvent, storeExternal } from "./receive.js";
-import { NEEDED_VERSION, Schema } from "./schema.js";
+import { Schema } from "./schema.js";
 import { type RequestHeaders, Secrets } from "./signature.js";
 import { inTraceOf } from "./trace.js";
 
@@ -118,25 +118,25 @@ export class Inbox<Tx> {
      */
     async checkSchema(): Promise<void> {
         const session = new Session(this.adapter, undefined);
-        await this.schema.check(session, NEEDED_VERSION.handle);
+        await this.schema.check(session);
         await this.schema.checkEventTypes(session, [...this.#handledTypes]);
     }
 
     /**
      * Stores an event for the dispatcher to deliver, and commits on a connection of its own. It needs
-     * schema version 41 and the inbox's receiver role.
+     * the inbox's receiver role.
      *
      * @returns false for a repeat. Acknowledge it either way.
      * @throws {@link InvalidMessageError} if a member is missing or breaks a limit.
      */
     receive(event: ExternalEvent): Promise<boolean> {
-        return storeExternal(this.adapter, this.schema, this.#timeoutMs, event);
+        return storeExternal(this.adapter, this.schema, this.#timeoutMs, event, false);
     }
 
     /**
      * Like {@link receive}, but an event that this inbox neither handles nor ignores is stored as skipped.
      * So a provider's new event type blocks nothing. `outbox status` counts such events, and
-     * `outbox unskip` has them applied later. It needs schema version 43.
+     * `outbox unskip` has them applied later.
      */
     async receiveOrSkip(event: ExternalEvent): Promise<boolean> {
         if (this.#handlers.size === 0) {
@@ -144,8 +144,8 @@ export class Inbox<Tx> {
                 "this inbox has no handler, so it would skip every event: call receiveOrSkip on the inbox that handles them, or call receive",
             );
         }
-        const isHandled = this.#handlerOf(event) !== undefined;
-        return await storeExternal(this.adapter, this.schema, this.#timeoutMs, event, isHandled);
+        const isSkipped = this.#handlerOf(event) === undefined;
+        return await storeExternal(this.adapter, this.schema, this.#timeoutMs, event, isSkipped);
     }
 
     /** A Fetch API handler, for Hono, Next.js and others. It needs no `this`. */

@@ -14,36 +14,22 @@ export interface MigrationOptions {
     readonly version: number;
 }
 
-/** What release 0.4.0 installed. Migrations that name no version mean it for good. */
+/** The oldest version that a migration can install. Committed migrations name it. */
 const FIRST_VERSION = 37;
 
 /** The script that brings an outbox to a version. It leaves a newer one as it is. */
-export function outboxSql(schema: string, options: MigrationOptions): string;
-/**
- * The default schema is `public`.
- *
- * @deprecated Pass `{ version }`. Without it, the script installs version 37 in every release.
- */
-export function outboxSql(schema?: string): string;
-export function outboxSql(schema?: string, ...rest: unknown[]): string {
-    return script(OUTBOX_SQL, new Schema("outbox", schema), rest);
+export function outboxSql(schema: string, options: MigrationOptions): string {
+    return script(OUTBOX_SQL, new Schema("outbox", schema), options);
 }
 
 /** The script that brings an inbox to a version. The inbox requires `outbox_apply`. */
-export function inboxSql(schema: string, options: MigrationOptions): string;
-/**
- * The default schema is `inbox`.
- *
- * @deprecated Pass `{ version }`. Without it, the script installs version 37 in every release.
- */
-export function inboxSql(schema?: string): string;
-export function inboxSql(schema?: string, ...rest: unknown[]): string {
-    return script(INBOX_SQL, new Schema("inbox", schema), rest);
+export function inboxSql(schema: string, options: MigrationOptions): string {
+    return script(INBOX_SQL, new Schema("inbox", schema), options);
 }
 
-function script(template: string, schema: Schema, rest: unknown[]): string {
-    // `schemas.map(inboxSql)` passes two more arguments, which are no options.
-    const version = rest.length === 1 ? Object(rest[0]).version : FIRST_VERSION;
+function script(template: string, schema: Schema, options: MigrationOptions): string {
+    // Where no type checker runs, the options can be missing.
+    const version = options?.version;
     if (!(Number.isInteger(version) && version >= FIRST_VERSION && version <= NEWEST_VERSION)) {
         throw new RangeError(
             `pass { version } with a number from ${FIRST_VERSION} to ${NEWEST_VERSION}, or upgrade ordered-outbox for a newer one`,

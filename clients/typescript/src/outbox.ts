@@ -1,10 +1,10 @@
 import { type Adapter, Session } from "./adapter.js";
 import { rethrow } from "./database-error.js";
 import { NoTransactionError } from "./errors.js";
-import type { EventDefinition, Message } from "./event.js";
+import type { Message } from "./event.js";
 import { inCallOrder } from "./pending.js";
 import { type Row, toRow, validate } from "./row.js";
-import { Schema, versionFor } from "./schema.js";
+import { Schema } from "./schema.js";
 
 /** The options of an {@link Outbox}. */
 export interface OutboxOptions {
@@ -56,13 +56,12 @@ export class Outbox<Tx> {
     }
 
     /**
-     * Call it at startup, to find a missing migration before the first message does. Pass the events
-     * that you enqueue if some are binary, since those need a newer schema.
+     * Call it at startup, to find a missing migration before the first message does.
      *
      * @throws {@link OutdatedSchemaError}, which names the migration to add.
      */
-    async checkSchema(...events: EventDefinition<unknown, unknown>[]): Promise<void> {
-        await this.schema.check(new Session(this.adapter, undefined), versionFor("enqueue", events));
+    async checkSchema(): Promise<void> {
+        await this.schema.check(new Session(this.adapter, undefined));
     }
 
     async #write(
@@ -83,8 +82,7 @@ export class Outbox<Tx> {
         const transactionId = await reading;
         await validating;
         await earlier;
-        const events = messages.map((message) => message.event);
-        await this.schema.check(session, versionFor("enqueue", events));
+        await this.schema.check(session);
 
         const written = await session.rows<[string, string]>(...this.#statement(transactionId, rows)).catch(rethrow);
         if (written.length === 0) throw new NoTransactionError(NO_TRANSACTION);

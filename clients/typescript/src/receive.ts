@@ -1,7 +1,7 @@
 import { type Adapter, Session } from "./adapter.js";
 import { isReadOnly, rethrow } from "./database-error.js";
 import { InvalidMessageError } from "./errors.js";
-import { NEEDED_VERSION, type Schema } from "./schema.js";
+import type { Schema } from "./schema.js";
 
 /** An event that comes from no outbox, but for example from a payment provider's webhook. */
 export interface ExternalEvent {
@@ -25,16 +25,16 @@ const ARGUMENTS = ["source", "id", "aggregateType", "aggregateId", "type", "body
 const LIMITS = `SELECT set_config('statement_timeout', $1::text, true) AS busy,
        set_config('idle_in_transaction_session_timeout', $1::text, true) AS idle`;
 
-/** Without `isHandled`, the event is to reach the handler whatever its type. */
+/** A skipped event is stored, but reaches no handler. */
 export async function storeExternal<Tx>(
     adapter: Adapter<Tx>,
     schema: Schema,
     timeoutMs: number,
     event: ExternalEvent,
-    isHandled?: boolean,
+    isSkipped: boolean,
 ): Promise<boolean> {
     const values = ARGUMENTS.map((member) => toText(member, event[member]));
-    const name = isHandled === false ? "outbox_receive_unhandled_event" : "outbox_receive_event";
+    const name = isSkipped ? "outbox_receive_unhandled_event" : "outbox_receive_event";
     const statement = `SELECT ${schema.identifier}.${name}(
         $1::text, $2::text, $3::text, $4::text, $5::text, $6::text)::text AS stored`;
     let refusal: unknown;
@@ -42,7 +42,7 @@ export async function storeExternal<Tx>(
         const session = new Session(adapter, tx);
         await session.rows("SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
         await session.rows(LIMITS, String(timeoutMs));
-        await schema.check(session, isHandled === undefined ? NEEDED_VERSION.receive : NEEDED_VERSION.receiveOrSkip);
+        await schema.check(session);
         try {
             const [stored] = await session.row<[string]>(statement, ...values);
             return stored === "true";

@@ -1,25 +1,12 @@
 import type { Session } from "./adapter.js";
 import { OutdatedSchemaError } from "./errors.js";
-import type { EventDefinition } from "./event.js";
 import { NEWEST_VERSION } from "./version.generated.js";
 
-/** The oldest version that has what each use needs. */
-export const NEEDED_VERSION = {
-    enqueue: 19,
-    handle: 30,
-    deliver: 36,
-    binary: 37,
-    receive: 41,
-    receiveOrSkip: 43,
-    checkEventTypes: 63,
-} as const;
+/** The oldest version that this package works with. */
+const REQUIRED_VERSION = 50;
 
-export function versionFor(
-    use: "enqueue" | "deliver",
-    events: readonly Pick<EventDefinition<unknown, unknown>, "payload">[],
-): number {
-    return NEEDED_VERSION[events.some((event) => event.payload === "binary") ? "binary" : use];
-}
+/** It added `outbox_discarded_among`. */
+const EVENT_TYPES_VERSION = 63;
 
 // The version is a column's default, so every role can read it, also after a schema-only dump.
 const VERSION = `SELECT coalesce(pg_get_expr(d.adbin, d.adrelid), '0') AS version,
@@ -52,13 +39,14 @@ export class Schema {
         this.literal = `${prefix}'${escaped}'`;
     }
 
-    isKnownToHave(version: number): boolean {
-        return this.#knownVersion >= version;
+    /** Whether a check has succeeded. */
+    get isChecked(): boolean {
+        return this.#knownVersion >= REQUIRED_VERSION;
     }
 
-    /** Throws unless the schema has this version or a later one. Remembers only a success. */
-    async check<Tx>(session: Session<Tx>, needed: number): Promise<void> {
-        if (this.isKnownToHave(needed)) return;
+    /** Throws unless the schema has the required version or a later one. Remembers only a success. */
+    async check<Tx>(session: Session<Tx>): Promise<void> {
+        if (this.isChecked) return;
         const [row] = await session.rows<[string, string]>(VERSION, this.name);
         const name = JSON.stringify(this.name);
         // A handler of stored-once messages uses the schema of an outbox.
@@ -71,9 +59,9 @@ export class Schema {
                 `schema ${name} has no ${this.kind}: correct the option schema, or ${remedy}${alternative}`,
             );
         }
-        if (!(Number(row[0]) >= needed)) {
+        if (!(Number(row[0]) >= REQUIRED_VERSION)) {
             throw new OutdatedSchemaError(
-                `schema ${name} has version ${row[0]}, but this call needs ${needed}: run outbox migrate, or ${remedy}`,
+                `schema ${name} has version ${row[0]}, but this package needs ${REQUIRED_VERSION}: run outbox migrate, or ${remedy}`,
             );
         }
         this.#knownVersion = Number(row[0]);
@@ -81,7 +69,7 @@ export class Schema {
 
     /** Throws if the inbox would discard an event type that has a handler. */
     async checkEventTypes<Tx>(session: Session<Tx>, handled: readonly string[]): Promise<void> {
-        if (!this.isKnownToHave(NEEDED_VERSION.checkEventTypes)) return;
+        if (this.#knownVersion < EVENT_TYPES_VERSION) return;
         const [problem] = await session.row<[string]>(
             `SELECT ${this.identifier}.outbox_discarded_among(ARRAY(SELECT jsonb_array_elements_text($1::text::jsonb)))`,
             JSON.stringify(handled),

@@ -12,7 +12,6 @@ import type { Message } from "./event.js";
 import type { Inbox } from "./inbox.js";
 import type { Outbox } from "./outbox.js";
 import { assertExact, toRow } from "./row.js";
-import { versionFor } from "./schema.js";
 import { checkRollback } from "./testing/rollback-check.js";
 import { rollingBack, Savepoints } from "./testing/savepoints.js";
 
@@ -129,7 +128,7 @@ async function testRequest<Tx>(
     if (tx !== undefined && !(await isInTransaction(session))) {
         throw new NoTransactionError("deliver got no open transaction: use withRollback, or omit tx to commit");
     }
-    await inbox.schema.check(session, versionFor("deliver", [message.event]));
+    await inbox.schema.check(session);
     // Unsigned, so that the secret stays out of PostgreSQL's log and the driver's errors.
     const [text, id] = await session.row<[string, string]>(
         `SELECT body, headers ->> 'webhook-id' AS id FROM ${inbox.schema.identifier}.outbox_test_request(

@@ -12,17 +12,7 @@ import { inboxSql, outboxSql } from "ordered-outbox/migrations";
 import { pgAdapter } from "ordered-outbox/pg";
 import { deliver } from "ordered-outbox/testing";
 import { DataSource, type MigrationInterface, type QueryRunner } from "typeorm";
-import {
-    type Database,
-    emptyDatabase,
-    installedSchemas,
-    Paid,
-    post,
-    resigned,
-    Scanned,
-    secrets,
-    version,
-} from "./support.js";
+import { type Database, emptyDatabase, installedSchemas, Paid, Scanned, secrets, version } from "./support.js";
 
 // A database has room for one outbox.
 let url: string;
@@ -69,7 +59,7 @@ test("Drizzle runs the script", async (t) => {
 
 test("a schema can have any name", async () => {
     const schema = `My "ü😀" '\\ $1 $& $outbox_script$`;
-    await pool.query(outboxSql(schema));
+    await pool.query(outboxSql(schema, { version }));
     await assertInstalled(schema);
     assert.match(
         await new Outbox(drizzleAdapter(drizzle(pool)), { schema }).enqueueWithoutTransaction(message),
@@ -78,7 +68,7 @@ test("a schema can have any name", async () => {
 });
 
 test("a name that PostgreSQL would cut is refused", () => {
-    assert.throws(() => outboxSql("é".repeat(32)), /1 to 63 bytes/);
+    assert.throws(() => outboxSql("é".repeat(32), { version }), /1 to 63 bytes/);
 });
 
 test("a missing schema is named until it exists", async () => {
@@ -87,26 +77,24 @@ test("a missing schema is named until it exists", async () => {
         outbox.enqueueWithoutTransaction(message),
         /OutdatedSchemaError: schema "later" has no outbox/,
     );
-    await pool.query(outboxSql("later"));
+    await pool.query(outboxSql("later", { version }));
     await outbox.enqueueWithoutTransaction(message);
 });
 
 const installedVersion = async () =>
     (await pool.query("SELECT max(version)::int AS n FROM outbox_migrations")).rows[0].n;
-/** The package offers no version below 37. */
-const lowered = (script: string, to: number) => script.replace(/(?<=last_version CONSTANT integer := )37/, String(to));
 
-test("a migration installs its version, or else 37", async () => {
-    await pool.query(outboxSql());
+test("a migration installs its version, and leaves a newer one", async () => {
+    await pool.query(outboxSql("public", { version: 37 }));
     assert.equal(await installedVersion(), 37);
     await pool.query(outboxSql("public", { version: 38 }));
     assert.equal(await installedVersion(), 38);
-    await pool.query(outboxSql());
+    await pool.query(outboxSql("public", { version: 37 }));
     assert.equal(await installedVersion(), 38);
 });
 
-test("an unknown version is refused", () => {
-    for (const options of [{ version: 36 }, { version: 1000 }, { version: "38" }, {}, 38]) {
+test("a missing or unknown version is refused", () => {
+    for (const options of [{ version: 36 }, { version: 1000 }, { version: "38" }, {}, 38, undefined]) {
         assert.throws(() => inboxSql("inbox", options as never), RangeError);
     }
 });
@@ -129,39 +117,31 @@ test("the startup check fails if the inbox would discard a handled type", async 
     await assert.rejects(inbox.checkSchema(), new RegExp(`OutdatedSchemaError: .* would discard ${Scanned.type},`));
 });
 
-test("version 19 takes all but binary bodies", async () => {
-    await pool.query(lowered(outboxSql(), 19));
+test("an old schema is named", async () => {
+    await pool.query(outboxSql("public", { version: 49 }));
     const outbox = new Outbox(pgAdapter(pool));
-    await outbox.enqueueWithoutTransaction([message, message]);
-    const outdated = /OutdatedSchemaError: .* version 19, .* needs 37/;
-    await assert.rejects(outbox.enqueueWithoutTransaction(Scanned.message("a", Uint8Array.of(1))), outdated);
-    await assert.rejects(outbox.checkSchema(Paid, Scanned), outdated);
+    const outdated = /OutdatedSchemaError: .* version 49, .* needs 50/;
+    await assert.rejects(outbox.enqueueWithoutTransaction(message), outdated);
+    await assert.rejects(outbox.checkSchema(), outdated);
 });
 
-test("version 30 handles events", async (t) => {
-    await pool.query(lowered(inboxSql(), 30));
-    // It has no outbox_test_request yet.
-    const { rows } = await pool.query(`
-        INSERT INTO inbox.outbox (aggregate_type, aggregate_id, event_type, payload, headers, status, done_at)
-        VALUES ('order', 'order-1', 'Paid', '{"cents": 1}', '{"outbox:source": "shop", "outbox:id": "1"}', 'done', now())
-        RETURNING '1.0' AS specversion, id::text, 'shop' AS source, event_type AS type, aggregate_id AS subject,
-            aggregate_type AS aggregatetype, created_at AS time, 'application/json' AS datacontenttype,
-            coalesce((SELECT source FROM inbox.outbox_identity), inbox.outbox_location()) || '-' || id AS idempotencykey,
-            payload AS data`);
-    const headers = { "webhook-id": "1", "webhook-timestamp": String(Math.floor(Date.now() / 1000)) };
-    const handler = t.mock.fn(async () => {});
-    const inbox = new Inbox(pgAdapter(pool), { secrets }).on(Paid, handler);
-    const { status } = await post(inbox, resigned({ headers, body: "" }, JSON.stringify(rows[0])));
-    assert.deepEqual([status, handler.mock.callCount()], [204, 1]);
-    await assert.rejects(deliver(inbox, message), /version 30, .* needs 36/);
-});
+test("the required version suffices", async () => {
+    await pool.query(outboxSql("public", { version: 50 }));
+    await pool.query(inboxSql("inbox", { version: 50 }));
+    const outbox = new Outbox(pgAdapter(pool));
+    const inbox = new Inbox(pgAdapter(pool), { secrets }).on(Paid, async (_, tx) => {
+        await outbox.enqueue(tx, [message, Scanned.message("order-1", Uint8Array.of(1))]);
+    });
+    await inbox.checkSchema();
+    await deliver(inbox, message);
+    assert.equal((await pool.query("SELECT FROM outbox")).rowCount, 2);
 
-test("version 36 delivers in a test", async () => {
-    await pool.query(lowered(inboxSql(), 36));
-    const inbox = new Inbox(pgAdapter(pool), { secrets }).on(Paid, async () => {});
-    await assert.doesNotReject(deliver(inbox, message));
+    const event = { source: "acquirer", aggregateType: "order", aggregateId: "order-2", body: "{}" };
+    assert.ok(await inbox.receive({ ...event, id: "1", type: "Paid" }));
+    assert.ok(await inbox.receiveOrSkip({ ...event, id: "2", type: "Disputed" }));
 });
 
 test("CommonJS gets the same script", () => {
-    assert.equal(createRequire(import.meta.url)("ordered-outbox/migrations").outboxSql(), outboxSql());
+    const required = createRequire(import.meta.url)("ordered-outbox/migrations");
+    assert.equal(required.outboxSql("public", { version }), outboxSql("public", { version }));
 });
