@@ -16,7 +16,6 @@ func CauseOf(ctx context.Context) (Cause, bool) {
 	return cause, cause.Source != "" && cause.ID != ""
 }
 
-// withCause keeps it in the context, since a further field of [Event] would break released programs.
 func withCause(ctx context.Context, e *envelope) context.Context {
 	return context.WithValue(ctx, causeKey{}, Cause{Source: e.CauseSource, ID: e.CauseID})
 }

@@ -16,7 +16,7 @@ var (
 	ErrInvalidMessage = errors.New("outbox: invalid message")
 	// ErrLockTimeout means that another transaction held the aggregate for longer than lock_timeout.
 	ErrLockTimeout = errors.New("outbox: lock timeout")
-	// ErrOutdatedSchema means that the schema is missing, or older than the call needs.
+	// ErrOutdatedSchema means that the schema is missing, or older than this package needs.
 	ErrOutdatedSchema = errors.New("outbox: outdated schema")
 )
 

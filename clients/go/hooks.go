@@ -15,7 +15,7 @@ import (
 // This file implements the package outboxtest.
 
 func init() {
-	hook.OldestVersion, hook.NewestVersion = oldestVersion, newestVersion
+	hook.NewestVersion = newestVersion
 	hook.Deliver = func(ctx context.Context, inbox, tx, message any) error {
 		return inbox.(deliverer).deliverTwice(ctx, tx, message.(Message))
 	}
@@ -74,7 +74,7 @@ func (in *Inbox[Tx]) testRequest(ctx context.Context, tx Tx, message Message) (*
 	if err != nil {
 		return nil, err
 	}
-	if err := in.schema.check(ctx, query, versionFor(deliverVersion, message)); err != nil {
+	if err := in.schema.check(ctx, query); err != nil {
 		return nil, err
 	}
 	rows, err := query(ctx, in.schema.qualify(testRequestSQL), a.AggregateType, a.AggregateID, a.EventType, a.Payload, a.Headers)
@@ -154,7 +154,7 @@ func (o *Outbox[Tx]) describe(ctx context.Context, scope hook.Scope, messages []
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := o.schema.check(ctx, query, enqueueVersion); err != nil {
+	if err := o.schema.check(ctx, query); err != nil {
 		return nil, nil, err
 	}
 	ids := "{" + strings.Join(scope.IDs[o.schema.name], ",") + "}"

@@ -41,7 +41,6 @@ type Inbox[Tx any] struct {
 	propagator Propagator
 	logger     *slog.Logger
 
-	// Not in InboxConfig, since a further field would break released programs.
 	isUnbatched atomic.Bool
 
 	mutex     sync.RWMutex
@@ -121,7 +120,7 @@ func (in *Inbox[Tx]) Ignore(eventTypes ...string) {
 // event type that has a function. Call it at startup, after [Handle]. It logs a warning if this
 // package has a newer migration.
 func (in *Inbox[Tx]) Check(ctx context.Context) error {
-	if err := in.schema.checkAtStartup(ctx, in.db.Query, handleVersion, in.log()); err != nil {
+	if err := in.schema.checkAtStartup(ctx, in.db.Query, in.log()); err != nil {
 		return err
 	}
 	return in.schema.checkEventTypes(ctx, in.db.Query, in.handledTypes())

@@ -17,7 +17,7 @@ var (
 )
 
 const (
-	// oldestVersion is also what a migration installs if it names none.
+	// oldestVersion is the oldest that a migration can install. Committed migrations name it.
 	oldestVersion = 37
 	versionPrefix = "last_version CONSTANT integer := "
 )
@@ -43,20 +43,6 @@ func OutboxSQLAt(schema string, version int) (string, error) {
 // InboxSQLAt is [OutboxSQLAt] for an inbox. An empty schema means "inbox".
 func InboxSQLAt(schema string, version int) (string, error) {
 	return script(inboxScript, cmp.Or(schema, defaultInboxSchema), version)
-}
-
-// OutboxSQL is [OutboxSQLAt] with version 37.
-//
-// Deprecated: It installs version 37 in every release. In a new migration, use [OutboxSQLAt].
-func OutboxSQL(schema string) (string, error) {
-	return OutboxSQLAt(schema, oldestVersion)
-}
-
-// InboxSQL is [InboxSQLAt] with version 37.
-//
-// Deprecated: It installs version 37 in every release. In a new migration, use [InboxSQLAt].
-func InboxSQL(schema string) (string, error) {
-	return InboxSQLAt(schema, oldestVersion)
 }
 
 func script(template, schema string, version int) (string, error) {

@@ -58,7 +58,7 @@ func NewOutbox[Tx any](db Driver[Tx], config OutboxConfig) *Outbox[Tx] {
 // Enqueue checks that too; call this to fail at startup. It logs a warning with [slog.Default] if
 // this package has a newer migration.
 func (o *Outbox[Tx]) Check(ctx context.Context) error {
-	return o.schema.checkAtStartup(ctx, o.db.Query, enqueueVersion, slog.Default())
+	return o.schema.checkAtStartup(ctx, o.db.Query, slog.Default())
 }
 
 // Enqueue writes messages in tx with one statement, and returns their ids in the same order. Their
@@ -93,7 +93,7 @@ func (o *Outbox[Tx]) enqueue(ctx context.Context, query driver.Query, messages [
 	if err != nil {
 		return nil, err
 	}
-	if err := o.schema.check(ctx, query, versionFor(enqueueVersion, messages...)); err != nil {
+	if err := o.schema.check(ctx, query); err != nil {
 		return nil, err
 	}
 	rows, err := query(ctx, o.schema.qualify(sql), args...)

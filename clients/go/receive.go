@@ -36,29 +36,29 @@ type ExternalEvent struct {
 // returns false for a repeat. Acknowledge the event unless there is an error, which is
 // [ErrInvalidMessage] if a field is missing or breaks a limit.
 //
-// It needs schema version 41 and the inbox's receiver role. The inbox's timeout applies.
+// It needs the inbox's receiver role. The inbox's timeout applies.
 func (in *Inbox[Tx]) Receive(ctx context.Context, event ExternalEvent) (stored bool, err error) {
-	return in.receive(ctx, event, receiveSQL, receiveVersion)
+	return in.receive(ctx, event, receiveSQL)
 }
 
 // ReceiveOrSkip is like [Inbox.Receive], but an event that this inbox neither handles nor ignores is
 // stored as skipped. So a provider's new event type blocks nothing. "outbox status" counts such events,
-// and "outbox unskip" has them applied later. It needs schema version 43.
+// and "outbox unskip" has them applied later.
 func (in *Inbox[Tx]) ReceiveOrSkip(ctx context.Context, event ExternalEvent) (stored bool, err error) {
 	if !in.hasFunctions() {
 		return false, errors.New("outbox: this inbox has no function, so it would skip every event: " +
 			"call ReceiveOrSkip on the inbox that handles them, or call Receive")
 	}
 	if in.functionOf(event.AggregateType, event.Type) == nil {
-		return in.receive(ctx, event, unhandledSQL, skipVersion)
+		return in.receive(ctx, event, unhandledSQL)
 	}
-	return in.receive(ctx, event, receiveSQL, skipVersion)
+	return in.receive(ctx, event, receiveSQL)
 }
 
-func (in *Inbox[Tx]) receive(ctx context.Context, event ExternalEvent, statement string, version int64) (stored bool, err error) {
+func (in *Inbox[Tx]) receive(ctx context.Context, event ExternalEvent, statement string) (stored bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, in.timeout)
 	defer cancel()
-	if err := in.schema.check(ctx, in.db.Query, version); err != nil {
+	if err := in.schema.check(ctx, in.db.Query); err != nil {
 		return false, err
 	}
 	tx, err := in.db.Begin(ctx)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -18,24 +17,12 @@ const (
 	defaultInboxSchema  = "inbox"
 )
 
-// The oldest schema versions that have what each use needs.
 const (
-	enqueueVersion = 19
-	handleVersion  = 30
-	deliverVersion = 36
-	binaryVersion  = 37
-	receiveVersion = 41
-	skipVersion    = 43
-	typesVersion   = 63
+	// requiredVersion is the oldest schema version that this package works with.
+	requiredVersion = 50
+	// eventTypesVersion added outbox_discarded_among.
+	eventTypesVersion = 63
 )
-
-// versionFor raises the version of a use to what its messages need.
-func versionFor(use int64, messages ...Message) int64 {
-	if slices.ContainsFunc(messages, func(m Message) bool { return m.contentType != "" }) {
-		return max(use, binaryVersion)
-	}
-	return use
-}
 
 // The version is a column's default, which every role can read, also after a schema-only dump.
 const versionSQL = `
@@ -68,8 +55,8 @@ func (s *schema) qualify(sql string) string {
 }
 
 // check reads the version again until it suffices, so that a migration needs no restart.
-func (s *schema) check(ctx context.Context, query driver.Query, needed int64) error {
-	if s.version.Load() >= needed {
+func (s *schema) check(ctx context.Context, query driver.Query) error {
+	if s.version.Load() >= requiredVersion {
 		return nil
 	}
 	rows, err := query(ctx, versionSQL, s.name)
@@ -85,17 +72,17 @@ func (s *schema) check(ctx context.Context, query driver.Query, needed int64) er
 	}
 	s.hasOutbox.Store(rows[0][1] == "outbox")
 	version, err := strconv.ParseInt(rows[0][0], 10, 64)
-	if err != nil || version < needed {
-		return fmt.Errorf("%w: schema %q has version %s, and this call needs %d: %s",
-			ErrOutdatedSchema, s.name, rows[0][0], needed, s.remedy())
+	if err != nil || version < requiredVersion {
+		return fmt.Errorf("%w: schema %q has version %s, and this package needs %d: %s",
+			ErrOutdatedSchema, s.name, rows[0][0], requiredVersion, s.remedy())
 	}
 	s.version.Store(version)
 	return nil
 }
 
 // checkAtStartup also reports a migration that only some features need.
-func (s *schema) checkAtStartup(ctx context.Context, query driver.Query, needed int64, log *slog.Logger) error {
-	if err := s.check(ctx, query, needed); err != nil {
+func (s *schema) checkAtStartup(ctx context.Context, query driver.Query, log *slog.Logger) error {
+	if err := s.check(ctx, query); err != nil {
 		return err
 	}
 	if version := s.version.Load(); version < int64(newestVersion) {
@@ -106,7 +93,7 @@ func (s *schema) checkAtStartup(ctx context.Context, query driver.Query, needed 
 
 // checkEventTypes fails if the inbox would discard an event type that has a function.
 func (s *schema) checkEventTypes(ctx context.Context, query driver.Query, handled []string) error {
-	if s.version.Load() < typesVersion || len(handled) == 0 {
+	if s.version.Load() < eventTypesVersion || len(handled) == 0 {
 		return nil
 	}
 	list, err := json.Marshal(handled)

@@ -48,7 +48,7 @@ func TestStoringOnce(t *testing.T) {
 	})
 
 	t.Run("an old schema needs the outbox's migration", func(t *testing.T) {
-		_, err := pool.Exec(t.Context(), "ALTER TABLE outbox_migrations ALTER version SET DEFAULT 37")
+		_, err := pool.Exec(t.Context(), "ALTER TABLE outbox_migrations ALTER version SET DEFAULT 50")
 		must(t, err)
 		var log strings.Builder
 		config := logging(&log)

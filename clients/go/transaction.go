@@ -75,7 +75,7 @@ func (in *Inbox[Tx]) transact(ctx context.Context, e *envelope) error {
 // timeout in milliseconds, or empty for none.
 func (in *Inbox[Tx]) apply(ctx context.Context, e *envelope, tx Tx, limit string) (isNew bool, err error) {
 	query := in.db.Join(tx)
-	if err := in.schema.check(ctx, query, handleVersion); err != nil {
+	if err := in.schema.check(ctx, query); err != nil {
 		return false, withStatus(http.StatusServiceUnavailable, err)
 	}
 	statement, arguments := applySQL, []any{e.IdempotencyKey}

@@ -20,12 +20,14 @@ import (
 	"github.com/ordered-outbox/ordered-outbox/clients/go/outboxsql"
 )
 
+var newest = strconv.Itoa(hook.NewestVersion)
+
 func TestGooseInstallsAndRepeats(t *testing.T) {
 	db := open(t)
 	provider, err := goose.NewProvider(goose.DialectPostgres, db, fstest.MapFS{
-		"00001_outbox.sql":  generate(t, "--goose"),
-		"00002_inbox.sql":   generate(t, "--goose", "--inbox"),
-		"00003_upgrade.sql": generate(t, "--goose", "--version", strconv.Itoa(hook.NewestVersion)),
+		"00001_outbox.sql":  generate(t, "--goose", "--version", "37"),
+		"00002_inbox.sql":   generate(t, "--goose", "--version", "50", "--inbox"),
+		"00003_upgrade.sql": generate(t, "--goose", "--version", newest),
 		"00004_again.sql":   generate(t, "--goose", "--version", "37"),
 	})
 	must(t, err)
@@ -35,7 +37,7 @@ func TestGooseInstallsAndRepeats(t *testing.T) {
 	var outboxVersion, inboxVersion int
 	query := "SELECT (SELECT max(version) FROM outbox_migrations), (SELECT max(version) FROM inbox.outbox_migrations)"
 	must(t, db.QueryRow(query).Scan(&outboxVersion, &inboxVersion))
-	if outboxVersion != hook.NewestVersion || inboxVersion != 37 {
+	if outboxVersion != hook.NewestVersion || inboxVersion != 50 {
 		t.Errorf("the outbox has version %d, and the inbox %d", outboxVersion, inboxVersion)
 	}
 }
@@ -43,8 +45,8 @@ func TestGooseInstallsAndRepeats(t *testing.T) {
 func TestGolangMigrateInstalls(t *testing.T) {
 	db := open(t)
 	source, err := iofs.New(fstest.MapFS{
-		"1_outbox.up.sql": generate(t, "--schema", "Our Messages"),
-		"2_inbox.up.sql":  generate(t, "--inbox", "--schema", "billing"),
+		"1_outbox.up.sql": generate(t, "--version", newest, "--schema", "Our Messages"),
+		"2_inbox.up.sql":  generate(t, "--version", newest, "--inbox", "--schema", "billing"),
 	}, ".")
 	must(t, err)
 	target, err := migratepgx.WithInstance(db, &migratepgx.Config{})
@@ -56,13 +58,10 @@ func TestGolangMigrateInstalls(t *testing.T) {
 	requireInstalled(t, db, "Our Messages", "billing")
 }
 
-func TestOmittedVersionIsReported(t *testing.T) {
-	var note strings.Builder
-	command := exec.Command("go", "tool", "outbox-sql")
-	command.Stderr = &note
-	must(t, command.Run())
-	if !strings.Contains(note.String(), "add --version "+strconv.Itoa(hook.NewestVersion)) {
-		t.Errorf("got %q", note.String())
+func TestOmittedVersionIsRefused(t *testing.T) {
+	output, err := exec.Command("go", "tool", "outbox-sql").CombinedOutput()
+	if err == nil || !strings.Contains(string(output), "add --version "+newest) {
+		t.Errorf("got %.500q, and the error %v", output, err)
 	}
 }
 

@@ -1,7 +1,7 @@
 // Command outbox-sql prints the migration that installs or upgrades an outbox or an inbox.
 //
-//	go tool outbox-sql --version 37 --goose > migrations/00002_outbox.sql
-//	go tool outbox-sql --version 37 --inbox --schema billing > migrations/000003_inbox.up.sql
+//	go tool outbox-sql --version 63 --goose > migrations/00002_outbox.sql
+//	go tool outbox-sql --version 63 --inbox --schema billing > migrations/000003_inbox.up.sql
 //
 // Its --help shows the newest version.
 package main
@@ -20,16 +20,13 @@ func main() {
 	isInbox := flag.Bool("inbox", false, "print an inbox instead of an outbox")
 	schema := flag.String("schema", "", `the schema (default "public", or "inbox" with --inbox)`)
 	isGoose := flag.Bool("goose", false, "add the annotations that goose needs")
-	version := flag.Int("version", hook.OldestVersion, fmt.Sprintf("the schema version to install; the newest is %d", hook.NewestVersion))
+	version := flag.Int("version", 0, fmt.Sprintf("the schema version to install (required); the newest is %d", hook.NewestVersion))
 	flag.Parse()
 	if flag.NArg() > 0 {
 		log.Fatalf("outbox-sql: unexpected argument %q: see --help", flag.Arg(0))
 	}
-	hasVersion := false
-	flag.Visit(func(f *flag.Flag) { hasVersion = hasVersion || f.Name == "version" })
-	if !hasVersion {
-		log.Printf("outbox-sql: omitting --version is deprecated, and always means %d: for the newest schema, add --version %d",
-			hook.OldestVersion, hook.NewestVersion)
+	if *version == 0 {
+		log.Fatalf("outbox-sql: the schema version is missing: for the newest, add --version %d", hook.NewestVersion)
 	}
 
 	script := outbox.OutboxSQLAt

@@ -10,8 +10,8 @@ var (
 	// Describe returns a line for each message of an *outbox.Outbox in the scope, and for each of an
 	// []outbox.Message.
 	Describe func(ctx context.Context, box any, scope Scope, messages any) (got, want []string, err error)
-	// OldestVersion and NewestVersion are the schema versions that a migration can name.
-	OldestVersion, NewestVersion int
+	// NewestVersion is the newest schema version that a migration can name.
+	NewestVersion int
 )
 
 // RollbackCheckKey is the context key of a bool. Without it, the check is on.
