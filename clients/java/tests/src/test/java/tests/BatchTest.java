@@ -9,7 +9,6 @@ import io.github.orderedoutbox.Handler;
 import io.github.orderedoutbox.Inbox;
 import io.github.orderedoutbox.Outbox;
 import io.github.orderedoutbox.PermanentFailureException;
-import io.github.orderedoutbox.TransactionRunner;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -46,27 +45,6 @@ class BatchTest extends Fixture {
         Inbox inbox =
                 builder().batching(false).handler(Handler.ignoring("Paid")).build();
         assertThat(send("a1 a2", inbox)).containsExactly(204, 204);
-    }
-
-    @Test
-    @SuppressWarnings("deprecation")
-    void aRunnerThatAdvancesSharesNothing() throws Exception {
-        TransactionRunner runner = work -> {
-            try (Connection tx = begin()) {
-                do {
-                    work.apply(tx);
-                } while (work.advance(tx));
-                work.verify(tx);
-                tx.commit();
-            }
-        };
-        send(
-                "a1 a2",
-                Inbox.builder(runner)
-                        .secrets(SECRET)
-                        .handler(Handler.of(PAID, this::noteTransaction))
-                        .build());
-        assertThat(batch.seen).hasSize(2).doesNotHaveDuplicates();
     }
 
     @Test

@@ -4,7 +4,6 @@ import static io.github.orderedoutbox.OutboxTesting.assertEnqueues;
 import static io.github.orderedoutbox.OutboxTesting.deliver;
 import static org.assertj.core.api.Assertions.assertThat;
 
-import io.github.orderedoutbox.Event;
 import io.github.orderedoutbox.Handler;
 import io.github.orderedoutbox.Outbox;
 import io.opentelemetry.api.trace.Span;
@@ -15,9 +14,6 @@ import io.opentelemetry.context.Scope;
 import java.io.IOException;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.time.Instant;
-import java.util.Map;
-import java.util.Optional;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -90,21 +86,5 @@ class ChainTest extends Fixture {
             assertThat(value(tx, "SELECT headers ?& '{traceparent,outbox-cause}' FROM outbox WHERE created_at = now()"))
                     .isEqualTo("t");
         }
-    }
-
-    @Test
-    void aConstructedEventHasNoCause() {
-        var event = new Event<>(
-                "1",
-                "shop",
-                "Paid",
-                "account",
-                account,
-                Instant.EPOCH,
-                Map.of(),
-                Optional.empty(),
-                Optional.empty(),
-                5);
-        assertThat(event.cause()).isEmpty();
     }
 }

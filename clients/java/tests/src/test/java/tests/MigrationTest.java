@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.orderedoutbox.FlywayMigration;
 import io.github.orderedoutbox.Handler;
+import io.github.orderedoutbox.Inbox;
 import io.github.orderedoutbox.Migrations;
 import io.github.orderedoutbox.Outbox;
 import io.github.orderedoutbox.OutboxTesting;
@@ -79,11 +80,32 @@ class MigrationTest extends Fixture {
         try (var tx = database.getConnection();
                 var statement = tx.createStatement()) {
             tx.setAutoCommit(false);
-            statement.execute("CREATE TABLE outbox_migrations (version bigint DEFAULT 18)");
+            statement.execute("CREATE TABLE outbox_migrations (version bigint DEFAULT 49)");
             assertThatThrownBy(() -> new Outbox().enqueue(tx, paid))
                     .isInstanceOf(OutdatedSchemaException.class)
-                    .hasMessageContaining("older than version 19");
+                    .hasMessageContaining("older than version 50");
         }
+    }
+
+    @Test
+    void theRequiredVersionSuffices() throws Exception {
+        flyway(FlywayMigration.outbox("1", "public", 50), FlywayMigration.inbox("2", "inbox", 50))
+                .migrate();
+        var outbox = new Outbox();
+        var scanned = SCANNED.message(account, new byte[1]);
+        var inbox = Inbox.builder(database)
+                .secrets(SECRET)
+                .handler(Handler.of(PAID, (event, tx) -> outbox.enqueueAll(tx, List.of(paid, scanned))))
+                .build();
+        try (var tx = database.getConnection()) {
+            tx.setAutoCommit(false);
+            inbox.checkSchema(tx);
+            OutboxTesting.assertEnqueues(tx, outbox, () -> OutboxTesting.deliver(tx, inbox, paid), paid, scanned);
+            tx.rollback();
+        }
+        assertThat(receive(inbox, "{}")).isTrue();
+        assertThat(inbox.receiveOrSkip("acquirer", "2", "account", account, "Disputed", "{}"))
+                .isTrue();
     }
 
     private Flyway flyway(FlywayMigration... migrations) {
@@ -98,10 +120,11 @@ class MigrationTest extends Fixture {
     }
 
     @Test
-    @SuppressWarnings("deprecation")
-    void anUnversionedMigrationStaysAt37() {
-        flyway(FlywayMigration.outbox("1", "public")).migrate();
+    void version37HasNoChecksum() {
+        flyway(FlywayMigration.outbox("1", "public", 37)).migrate();
         assertThat(installedVersion()).isEqualTo(37);
+        assertThat(new JdbcTemplate(database).queryForList("SELECT checksum FROM flyway_schema_history", Integer.class))
+                .containsOnlyNulls();
         flyway(FlywayMigration.outbox("1", "public", 37), FlywayMigration.outbox("2", "public", Database.NEWEST))
                 .migrate();
         assertThat(installedVersion()).isEqualTo(Database.NEWEST);

@@ -133,7 +133,7 @@ class StartupTest extends Fixture {
 
     @Test
     void aNewerMigrationIsAWarning() throws Exception {
-        Database.JDBC.execute(Migrations.inboxSql(account, 37));
+        Database.JDBC.execute(Migrations.inboxSql(account, 50));
         assertThat(logsOf(consumer.withPropertyValues("ordered-outbox.inbox.schema=" + account)))
                 .singleElement()
                 .asString()

@@ -21,7 +21,7 @@ final class Delivery implements TransactionRunner.Work {
 
     @Override
     public void apply(Connection connection) throws Exception {
-        schema.require(connection, Schema.HANDLE);
+        schema.require(connection);
         if (!record(connection)) {
             return;
         }

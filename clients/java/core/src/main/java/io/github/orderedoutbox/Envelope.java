@@ -87,11 +87,13 @@ record Envelope(String idempotencyKey, Event<Body> event) {
     private static Map<String, String> headers(Map<String, String> attributes) {
         Map<String, String> headers = JSON.readValue(get(attributes, "headers"), HEADERS);
         require(headers != null && !headers.containsValue(null));
+        return Map.copyOf(headers);
+    }
+
+    private static Optional<Event.Cause> cause(Map<String, String> attributes) {
         String source = attributes.get("causationsource");
         String id = attributes.get("causationid");
-        return source == null || id == null
-                ? Map.copyOf(headers)
-                : new CausedHeaders(headers, new Event.Cause(source, id));
+        return source == null || id == null ? Optional.empty() : Optional.of(new Event.Cause(source, id));
     }
 
     private static Envelope of(Map<String, String> attributes, Body data) {
@@ -107,6 +109,7 @@ record Envelope(String idempotencyKey, Event<Body> event) {
                         headers(attributes),
                         Optional.ofNullable(attributes.get("traceparent")),
                         Optional.ofNullable(attributes.get("tracestate")),
+                        cause(attributes),
                         data));
     }
 

@@ -17,6 +17,7 @@ import java.util.Optional;
  * @param headers the message's headers, without the trace context
  * @param traceparent the producer's W3C trace context
  * @param tracestate the vendors' part of that context
+ * @param cause the event whose handler enqueued this one, or nothing if it was enqueued outside a handler
  * @param payload the validated body
  */
 public record Event<T>(
@@ -29,6 +30,7 @@ public record Event<T>(
         Map<String, String> headers,
         Optional<String> traceparent,
         Optional<String> tracestate,
+        Optional<Cause> cause,
         T payload) {
 
     /**
@@ -38,11 +40,6 @@ public record Event<T>(
      * @param id its producer's id
      */
     public record Cause(String source, String id) {}
-
-    /** {@return the event whose handler enqueued this one, or nothing if it was enqueued outside a handler} */
-    public Optional<Cause> cause() {
-        return headers instanceof CausedHeaders caused ? Optional.of(caused.cause()) : Optional.empty();
-    }
 
     /** {@return the aggregate id without the suffix {@code #ID} that the outbox gives to an unordered message} */
     public String enqueuedAggregateId() {
@@ -64,10 +61,12 @@ public record Event<T>(
                 headers,
                 traceparent,
                 tracestate,
+                cause,
                 payload);
     }
 
     <U> Event<U> withPayload(U other) {
-        return new Event<>(id, source, type, aggregateType, aggregateId, time, headers, traceparent, tracestate, other);
+        return new Event<>(
+                id, source, type, aggregateType, aggregateId, time, headers, traceparent, tracestate, cause, other);
     }
 }

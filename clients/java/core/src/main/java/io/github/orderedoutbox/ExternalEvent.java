@@ -10,16 +10,13 @@ import java.util.Objects;
 final class ExternalEvent implements TransactionRunner.Work {
     /** How it is stored. */
     enum Mode {
-        ANY_TYPE("outbox_receive_event", Schema.RECEIVE),
-        HANDLED("outbox_receive_event", Schema.RECEIVE_OR_SKIP),
-        UNHANDLED("outbox_receive_unhandled_event", Schema.RECEIVE_OR_SKIP);
+        PENDING("outbox_receive_event"),
+        SKIPPED("outbox_receive_unhandled_event");
 
         private final String function;
-        private final int version;
 
-        Mode(String function, int version) {
+        Mode(String function) {
             this.function = function;
-            this.version = version;
         }
     }
 
@@ -64,7 +61,7 @@ final class ExternalEvent implements TransactionRunner.Work {
             statement.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
         }
         Sql.rows(connection, Attempt.LIMIT, timeoutMillis, timeoutMillis);
-        schema.require(connection, mode.version);
+        schema.require(connection);
         String query = "SELECT " + schema.identifier() + "." + mode.function + "(?, ?, ?, ?, ?, ?)::text";
         try {
             isStored = Boolean.parseBoolean(Sql.value(connection, query, arguments));

@@ -37,26 +37,6 @@ public final class FlywayMigration implements JavaMigration {
         return new FlywayMigration(version, "inbox", schemaVersion, Migrations.inboxSql(schema, schemaVersion));
     }
 
-    /**
-     * Returns the migration of an outbox of schema version 37.
-     *
-     * @deprecated It installs version 37 for good. Pass 37 to {@link #outbox(String, String, int)} instead.
-     */
-    @Deprecated
-    public static FlywayMigration outbox(String version, String schema) {
-        return outbox(version, schema, Migrations.FIRST_VERSION);
-    }
-
-    /**
-     * Returns the migration of an inbox of schema version 37.
-     *
-     * @deprecated It installs version 37 for good. Pass 37 to {@link #inbox(String, String, int)} instead.
-     */
-    @Deprecated
-    public static FlywayMigration inbox(String version, String schema) {
-        return inbox(version, schema, Migrations.FIRST_VERSION);
-    }
-
     @Override
     public MigrationVersion getVersion() {
         return version;
@@ -67,7 +47,7 @@ public final class FlywayMigration implements JavaMigration {
         return description;
     }
 
-    /** Is the schema version, so that Flyway rejects an edit of one above 37. That one has none, as in 0.4.0. */
+    /** Is the schema version, so that Flyway rejects an edit. Version 37 has none, as existing histories record. */
     @Override
     public Integer getChecksum() {
         return schemaVersion == Migrations.FIRST_VERSION ? null : schemaVersion;

@@ -84,7 +84,7 @@ public final class Inbox {
 
     /**
      * Stores an external event, such as a provider's webhook, for the dispatcher to deliver. It commits in a
-     * transaction of its own, and needs schema version 41 and the inbox's receiver role.
+     * transaction of its own, and needs the inbox's receiver role.
      *
      * @param source your name for the provider: up to 100 letters, digits, underscores, dots and hyphens
      * @param id the provider's id of this event. A repeat has the same source and id
@@ -97,7 +97,7 @@ public final class Inbox {
      */
     public boolean receive(String source, String id, String aggregateType, String aggregateId, String type, String body)
             throws SQLException {
-        var mode = ExternalEvent.Mode.ANY_TYPE;
+        var mode = ExternalEvent.Mode.PENDING;
         return new ExternalEvent(mode, schema, timeout, source, id, aggregateType, aggregateId, type, body)
                 .store(transactions);
     }
@@ -105,7 +105,7 @@ public final class Inbox {
     /**
      * Like {@link #receive}, but an event that this inbox neither handles nor ignores is stored as skipped. So a
      * provider's new event type blocks nothing. {@code outbox status} counts such events, and {@code outbox unskip} has
-     * them applied later. It needs schema version 43.
+     * them applied later.
      *
      * @throws IllegalStateException if this inbox has no handler at all
      */
@@ -118,7 +118,7 @@ public final class Inbox {
         }
         boolean isHandled = handlers.containsKey(new Handler.Route(type, aggregateType))
                 || handlers.containsKey(new Handler.Route(type, null));
-        var mode = isHandled ? ExternalEvent.Mode.HANDLED : ExternalEvent.Mode.UNHANDLED;
+        var mode = isHandled ? ExternalEvent.Mode.PENDING : ExternalEvent.Mode.SKIPPED;
         return new ExternalEvent(mode, schema, timeout, source, id, aggregateType, aggregateId, type, body)
                 .store(transactions);
     }
@@ -131,7 +131,7 @@ public final class Inbox {
      * @throws UnlistedEventTypeException if the inbox would discard an event type that has a handler
      */
     public void checkSchema(Connection connection) throws SQLException {
-        schema.check(connection, Schema.HANDLE);
+        schema.check(connection);
 
         // The route of an ignored type has no aggregate type.
         List<String> handled = handlers.keySet().stream()

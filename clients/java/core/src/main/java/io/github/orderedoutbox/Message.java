@@ -41,10 +41,6 @@ public record Message<T>(
         }
     }
 
-    boolean isBinary() {
-        return type.codec().headers(payload).containsKey(BinaryCodec.HEADER);
-    }
-
     /** Returns a copy with this header. */
     public Message<T> withHeader(String name, String value) {
         var all = new HashMap<>(headers);

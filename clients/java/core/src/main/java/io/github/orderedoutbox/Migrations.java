@@ -10,7 +10,7 @@ import java.util.regex.Pattern;
  * @see FlywayMigration
  */
 public final class Migrations {
-    /** What release 0.4.0 installed, whose migrations name no version. */
+    /** The oldest version that a migration can install. Committed migrations name it. */
     static final int FIRST_VERSION = 37;
 
     private static final Pattern LAST_VERSION = Pattern.compile("(?<=last_version CONSTANT integer := )\\d+");
@@ -29,26 +29,6 @@ public final class Migrations {
     /** Like {@link #outboxSql(String, int)}, for an inbox. */
     public static String inboxSql(String schema, int schemaVersion) {
         return script("inbox", schema, schemaVersion);
-    }
-
-    /**
-     * Returns the script for an outbox of schema version 37.
-     *
-     * @deprecated It installs version 37 for good. Name the version with {@link #outboxSql(String, int)}.
-     */
-    @Deprecated
-    public static String outboxSql(String schema) {
-        return outboxSql(schema, FIRST_VERSION);
-    }
-
-    /**
-     * Returns the script for an inbox of schema version 37.
-     *
-     * @deprecated It installs version 37 for good. Name the version with {@link #inboxSql(String, int)}.
-     */
-    @Deprecated
-    public static String inboxSql(String schema) {
-        return inboxSql(schema, FIRST_VERSION);
     }
 
     static int newestVersion() {

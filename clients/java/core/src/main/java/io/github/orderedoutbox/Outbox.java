@@ -61,7 +61,7 @@ public final class Outbox {
         }
         List<Row> rows =
                 messages.stream().map(message -> Row.toEnqueue(message, tx)).toList();
-        schema.require(tx, messages.stream().anyMatch(Message::isBinary) ? Schema.BINARY : Schema.ENQUEUE);
+        schema.require(tx);
         try {
             return rows.size() == 1 ? List.of(insertOne(tx, rows.get(0))) : insertMany(tx, rows);
         } catch (SQLException error) {
@@ -77,7 +77,7 @@ public final class Outbox {
      * @throws OutdatedSchemaException if the schema needs a migration, which the message names
      */
     public void checkSchema(Connection connection) throws SQLException {
-        schema.check(connection, Schema.ENQUEUE);
+        schema.check(connection);
     }
 
     Schema schema() {

@@ -63,7 +63,7 @@ public final class OutboxTesting {
     public static void assertEnqueues(
             Connection connection, Outbox outbox, TestOptions options, Action action, Message<?>... expected)
             throws Exception {
-        outbox.schema().require(connection, Schema.ENQUEUE);
+        outbox.schema().require(connection);
         String schema = outbox.schema().identifier();
         boolean hasTransaction = !connection.getAutoCommit();
         String[] start = Sql.rows(connection, "SELECT coalesce(max(id), 0), now()::text FROM " + schema + ".outbox")
@@ -125,22 +125,12 @@ public final class OutboxTesting {
         deliver(tx, inbox, message, new TestOptions());
     }
 
-    /**
-     * Like {@link #deliver(Connection, Inbox, Message)}, and calls {@code flush} after each delivery, for an ORM.
-     *
-     * @deprecated It has no rollback check, because it cannot clear the ORM. Pass {@link TestOptions#orm}.
-     */
-    @Deprecated
-    public static void deliver(Connection tx, Inbox inbox, Message<?> message, Action flush) throws Exception {
-        deliver(tx, inbox, message, new TestOptions().rollbackCheck(false).orm(flush, () -> {}));
-    }
-
     /** Like {@link #deliver(Connection, Inbox, Message)}, with options. */
     public static void deliver(Connection tx, Inbox inbox, Message<?> message, TestOptions options) throws Exception {
         if (tx.getAutoCommit()) {
             throw new NoTransactionException("the test's connection is in auto-commit mode: call setAutoCommit(false)");
         }
-        inbox.schema().require(tx, message.isBinary() ? Schema.BINARY : Schema.TEST_DELIVERY);
+        inbox.schema().require(tx);
         Supplier<Delivery> request = request(tx, inbox, message);
         if (options.rollbackCheck) {
             checkRollback(tx, request.get(), options);

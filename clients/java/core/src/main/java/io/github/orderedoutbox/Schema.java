@@ -9,14 +9,11 @@ import tools.jackson.databind.json.JsonMapper;
 
 /** The PostgreSQL schema of an outbox or an inbox. */
 final class Schema {
-    // The oldest version that each use needs.
-    static final int ENQUEUE = 19;
-    static final int HANDLE = 30;
-    static final int TEST_DELIVERY = 36;
-    static final int BINARY = 37;
-    static final int RECEIVE = 41;
-    static final int RECEIVE_OR_SKIP = 43;
-    static final int CHECK_EVENT_TYPES = 63;
+    /** The oldest version that this package works with. */
+    private static final int REQUIRED_VERSION = 50;
+
+    /** It added {@code outbox_discarded_among}. */
+    private static final int EVENT_TYPES_VERSION = 63;
 
     // The catalog works for every role, and after a schema-only dump.
     private static final String VERSION = """
@@ -56,8 +53,8 @@ final class Schema {
         return "E'" + name.replace("\\", "\\\\").replace("'", "''").replace("$", "\\044") + "'";
     }
 
-    void require(Connection connection, int needed) throws SQLException {
-        if (knownVersion >= needed) {
+    void require(Connection connection) throws SQLException {
+        if (knownVersion >= REQUIRED_VERSION) {
             return;
         }
         var rows = Sql.rows(connection, VERSION, name);
@@ -71,15 +68,15 @@ final class Schema {
         }
         hasOutbox = rows.get(0)[1].equals("outbox");
         knownVersion = Integer.parseInt(rows.get(0)[0]);
-        if (knownVersion < needed) {
-            throw new OutdatedSchemaException("the schema " + identifier() + " is older than version " + needed
-                    + ", which this call needs: " + remedy());
+        if (knownVersion < REQUIRED_VERSION) {
+            throw new OutdatedSchemaException("the schema " + identifier() + " is older than version "
+                    + REQUIRED_VERSION + ", which this package needs: " + remedy());
         }
     }
 
     /** For the start of an application, where a newer migration is worth a warning. */
-    void check(Connection connection, int needed) throws SQLException {
-        require(connection, needed);
+    void check(Connection connection) throws SQLException {
+        require(connection);
         if (knownVersion < Migrations.newestVersion()) {
             Inbox.LOG.log(
                     Level.WARNING,
@@ -90,7 +87,7 @@ final class Schema {
 
     /** Throws if the inbox would discard an event type that has a handler. */
     void checkEventTypes(Connection connection, List<String> handled) throws SQLException {
-        if (knownVersion < CHECK_EVENT_TYPES) {
+        if (knownVersion < EVENT_TYPES_VERSION) {
             return;
         }
         String problem = Sql.value(

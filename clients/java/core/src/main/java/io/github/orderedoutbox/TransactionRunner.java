@@ -34,16 +34,6 @@ public interface TransactionRunner {
         /** Applies the event. */
         void apply(Connection connection) throws Exception;
 
-        /**
-         * Returns false.
-         *
-         * @deprecated Every event has its own transaction. Call {@link #apply} once, and remove this call.
-         */
-        @Deprecated
-        default boolean advance(Connection connection) throws SQLException {
-            return false;
-        }
-
         /** Throws if the transaction must not commit. Call it last, after an ORM has flushed. */
         void verify(Connection connection) throws SQLException;
     }

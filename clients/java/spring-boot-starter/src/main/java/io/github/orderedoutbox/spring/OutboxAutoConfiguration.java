@@ -14,10 +14,8 @@ import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
-import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
-import org.springframework.core.env.Environment;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.web.servlet.function.RouterFunction;
 import org.springframework.web.servlet.function.RouterFunctions;
@@ -54,11 +52,7 @@ public final class OutboxAutoConfiguration {
 
     @Bean
     @ConditionalOnBean(Handler.class)
-    Inbox orderedOutboxInbox(
-            OutboxProperties properties,
-            SpringTransactions transactions,
-            List<Handler> handlers,
-            Environment environment) {
+    Inbox orderedOutboxInbox(OutboxProperties properties, SpringTransactions transactions, List<Handler> handlers) {
         var settings = properties.inbox();
         if (settings.secrets().isEmpty()) {
             throw new IllegalStateException("the inbox has no secret: set ordered-outbox.inbox.secrets");
@@ -72,9 +66,7 @@ public final class OutboxAutoConfiguration {
                 .schema(settings.schema())
                 .secrets(settings.secrets().toArray(String[]::new))
                 .timeout(settings.timeout())
-                .batching(Binder.get(environment)
-                        .bind("ordered-outbox.inbox.batching", Boolean.class)
-                        .orElse(true));
+                .batching(settings.batching());
         handlers.forEach(builder::handler);
         return builder.build();
     }

@@ -3,7 +3,6 @@ package io.github.orderedoutbox.spring;
 import java.time.Duration;
 import java.util.List;
 import org.springframework.boot.context.properties.ConfigurationProperties;
-import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 
 /**
@@ -20,32 +19,26 @@ public record OutboxProperties(
         @DefaultValue InboxProperties inbox) {
 
     /**
-     * The properties below {@code ordered-outbox.inbox}. There is also {@code batching}, which is true by default.
+     * The properties below {@code ordered-outbox.inbox}.
      *
      * @param schema the schema of the inbox
      * @param secrets the signing secret, or two during a rotation
      * @param timeout when a request gives up its transaction
      * @param path where Spring MVC serves the inbox
+     * @param batching whether the handler asks for several events per request
      */
-    public record InboxProperties(String schema, List<String> secrets, Duration timeout, String path) {
-        /**
-         * Makes {@code batching} a known property, which the auto-configuration reads itself. A further component would
-         * break the record patterns of released programs.
-         */
-        @ConstructorBinding
-        InboxProperties(
-                @DefaultValue("inbox") String schema,
-                @DefaultValue List<String> secrets,
-                @DefaultValue("10s") Duration timeout,
-                @DefaultValue("/events") String path,
-                @DefaultValue("true") boolean batching) {
-            this(schema, secrets, timeout, path);
-        }
+    public record InboxProperties(
+            @DefaultValue("inbox") String schema,
+            @DefaultValue List<String> secrets,
+            @DefaultValue("10s") Duration timeout,
+            @DefaultValue("/events") String path,
+            @DefaultValue("true") boolean batching) {
 
         /** Omits the secrets. */
         @Override
         public String toString() {
-            return "InboxProperties[schema=" + schema + ", timeout=" + timeout + ", path=" + path + "]";
+            return "InboxProperties[schema=" + schema + ", timeout=" + timeout + ", path=" + path + ", batching="
+                    + batching + "]";
         }
     }
 }
