@@ -76,80 +76,16 @@
 //! [`route`](service::Service::route) and the builder's other methods instead.
 //! [`Service::test`](service::Service::test) tests either without a queue.
 //!
-//! # The engine
+//! # Where to go
 //!
-//! The rest of the crate is what a service is built from. The [guide to the engine](engine_guide) has examples.
-//!
-//! | For | Use |
+//! | For | Read |
 //! |---|---|
-//! | Untyped messages | [`enqueue`](fn@enqueue), [`NewMessage`], [`handler`] |
-//! | A pipeline of your own | [`Store`], [`Dispatcher`], [`SqsPublisher`](publisher::SqsPublisher), [`Receiver`] |
-//! | Settings | [`DispatcherConfig`] |
-//! | SNS topics | [`SnsPublisher`](publisher::SnsPublisher) |
-//! | Queues and topics together | [`RoutedPublisher`](publisher::RoutedPublisher) |
-//! | HTTP handlers | [`WebhookPublisher`](publisher::WebhookPublisher) |
-//! | Kafka topics | `KafkaPublisher` in [`publisher`], with the feature `kafka` |
-//! | A consumer with its own receive loop | [`without_inbox`] |
-//! | Another broker | [`Publisher`] |
-//! | Metrics and health probes | [`Monitor`] |
-//! | Retry, replace, skip and hold | [`operator`] |
-//! | Checking that a consumer has every message | [`reconcile`] |
-//! | Tests | [`RecordingPublisher`](publisher::RecordingPublisher), [`Dispatcher::drain`] |
-//!
-//! # Promises
-//!
-//! * **P1 At least once.** A committed row ends `done` or `dead`, or is still `pending` or
-//!   `processing`. No crash loses it.
-//! * **P2 In order per aggregate.** The destination first accepts a row only after every earlier
-//!   row of its aggregate was accepted, or skipped by an operator.
-//!   [`group_batching`](DispatcherConfig::group_batching), off by default, trades some of this
-//!   for throughput.
-//! * **P3 A dead row is a gate.** It blocks its aggregate until an operator retries, replaces or
-//!   skips it. Other aggregates are unaffected.
-//! * **P4 Fenced.** Only the holder of the current `lease_version` can finalize. An expired lease
-//!   that was not taken over still finalizes: the version decides, not the clock.
-//! * **P5 No transaction over the network.** Claiming and finalizing are short transactions.
-//!   No transaction or connection is held while waiting for a broker.
-//! * **P6 Database time only** for everything compared in SQL. A worker times its lease with a
-//!   monotonic clock read *before* the claim was sent, and stops before the lease expires.
-//! * **P7 An outage spends no attempts.** Failures of the broker, network, credentials or
-//!   destination bring no row closer to `dead`. Only failures caused by the message count. There are two
-//!   exceptions. An event becomes a gate if its Rust function was alone in flight during three deaths
-//!   of its process, with another message's success before each, whoever killed it. It also does if an earlier
-//!   call may have reached its provider, and is older than the lifetime of its idempotency key.
-//! * **P8 Bounded cost.** A claim's cost depends on what it returns, not on the backlog, retained
-//!   `done` rows, the depth of a hot aggregate or the number of gates. Blocked rows are scanned
-//!   until they are parked.
-//! * **P9 A late send cannot reorder.** Deduplication ids are stable, so the broker drops a stale
-//!   worker's duplicate within its 5-minute window; `publish timeout < lease << 5 min` is checked
-//!   at startup for SQS and SNS. After that window, the consumer's deduplication drops it. Kafka and
-//!   direct routes have no such window, so their lease may last an hour: first arrivals are in order,
-//!   and the consumer drops every duplicate.
-//! * **P10 Applied once and in order.** Behind an inbox, a committed message takes effect once and
-//!   in order, or waits where an operator can see it. That also holds if SQS or SNS loses or reorders
-//!   the predecessor that it names. The handler must call `outbox_apply` in the
-//!   transaction of its change, and roll back when it fails. [By default](Store::require_apply), a message
-//!   is done only once that transaction has committed. The same holds for the aggregate types that a
-//!   service [handles in its own outbox](service::Service::handle_own).
-//! * **P11 Once along a chain.** If a service loses commits and handles a message again, an inbox
-//!   downstream drops the messages that it already has from the first time. One whose contents differ
-//!   is a gate. The header `outbox-cause` takes one of each message's headers for that.
-//! * **P12 Independent consumers.** If an inbox of a direct route is down, slow or held, the others go
-//!   on. It is owed what it misses, and gets that in order when it is back. Nothing that it is owed is
-//!   purged.
-//! * **P13 Healing.** If the database of such an inbox loses commits, the inbox gets those messages
-//!   again before any later one, provided that the producer still has them. After a loss beyond the heal
-//!   limit, it waits for an operator. A loss lasts until the former server last answered a dispatcher.
-//!   Both sides need 0.7.0, and one server must be writable at a time. Nothing heals a producer's own
-//!   lost changes.
-//!
-//! # What is not promised
-//!
-//! * Exactly-once delivery. A lost response or worker can cause a duplicate.
-//! * Order between aggregates.
-//! * Order of an `INSERT` that supplies its own id or disables triggers, since it bypasses the order guard.
-//! * With group batching and without an inbox, order within a request that partially fails.
-//! * Order behind a lost message that no successor names, as when the producer has purged it.
+//! | A service that sends and handles typed events | the module [`service`] |
+//! | Untyped messages, a pipeline of your own, or another broker | the [guide to the engine](engine_guide) |
+//! | A consumer with its own receive loop | the module [`without_inbox`] |
+//! | The tutorial, the guides and the runbook | the manual, whose contents are in `docs/SUMMARY.md` |
+//! | The promises P1 to P13, and their limits | `docs/reference/guarantees.md` |
+//! | What can change in a release | `docs/reference/stability.md` |
 //!
 //! # Features
 //!
