@@ -232,6 +232,14 @@ pub enum AdoptError {
     /// Somebody else writes to waiting rows.
     #[error("waiting rows changed during the copy: stop the old sender, then retry")]
     Changing,
+    /// A step has found a reason not to go on.
+    #[error("{step}: {remedy}")]
+    Rejected {
+        /// What it was for.
+        step: &'static str,
+        /// The reason, and what to do.
+        remedy: String,
+    },
     /// A statement failed.
     #[error("{step}: {}{}", describe(.source), hint(.source))]
     Query {
@@ -246,9 +254,8 @@ fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> AdoptError {
     move |source| AdoptError::Query { step, source }
 }
 
-/// A failure that the released variants do not cover.
-fn rejected(step: &'static str, remedy: String) -> AdoptError {
-    AdoptError::Query { step, source: sqlx::Error::Configuration(remedy.into()) }
+const fn rejected(step: &'static str, remedy: String) -> AdoptError {
+    AdoptError::Rejected { step, remedy }
 }
 
 fn hint(error: &sqlx::Error) -> &'static str {

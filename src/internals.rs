@@ -28,7 +28,7 @@ pub use crate::inspect::verify::found::{
     Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified,
 };
 use crate::message::{Message, MessageId, Status};
-pub use crate::model::check::Repairs;
+pub use crate::model::check::DriftFixes;
 pub use crate::model::fingerprint::Fingerprint;
 pub use crate::model::outcome::Verdict;
 pub use crate::model::publish_error::Origin;
@@ -244,11 +244,11 @@ pub fn command_line() -> (clap::Command, &'static [(&'static str, &'static [&'st
 #[cfg(feature = "sqs")]
 #[must_use]
 pub fn aws_error_class(code: &str) -> &'static str {
-    use crate::transport::aws::classify::{Cause, cause};
+    use crate::transport::aws::classify::{ErrorClass, cause};
     match cause(code) {
-        Some(Cause::Content) => "content",
-        Some(Cause::Internal) => "internal",
-        Some(Cause::Trouble(trouble)) => trouble.as_str(),
+        Some(ErrorClass::Content) => "content",
+        Some(ErrorClass::Internal) => "internal",
+        Some(ErrorClass::Trouble(trouble)) => trouble.as_str(),
         None => "unknown",
     }
 }

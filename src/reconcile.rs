@@ -68,9 +68,9 @@ pub(crate) use expectation::{Description, Expectation, FileLink, Intent, UNRECOR
 pub(crate) use findings::Findings;
 #[cfg(feature = "cli")]
 pub(crate) use histories::Histories;
-pub(crate) use observation::{Observation, Standing};
+pub(crate) use observation::{MessageStanding, Observation};
 pub(crate) use producer::Written;
-pub(crate) use selection::Selection;
+pub(crate) use selection::ComparedMessages;
 pub(crate) use sides::SettingNames;
 
 pub use crate::model::moment::Moment;
@@ -161,7 +161,7 @@ impl Reconciliation {
     }
 
     /// Compares only these messages. Their differences are then ordered only within a step.
-    pub(crate) fn selecting(self, selection: Selection) -> Self {
+    pub(crate) fn selecting(self, selection: ComparedMessages) -> Self {
         Self { scans: Vec::new(), selected: Some(SelectionScan::new(selection)), ..self }
     }
 
@@ -219,7 +219,7 @@ impl Reconciliation {
         self.scanned += (batch.written.len() + batch.unmatched.len()) as u64;
         self.tally.has_records |= batch.has_records;
         for message in batch.written.iter().filter(|message| candidates::is_discarded(&self.sides, message)) {
-            observe(Observation { message, standing: Standing::Discarded });
+            observe(Observation { message, standing: MessageStanding::Discarded });
         }
         let candidates = Box::pin(self.candidates.select(&self.sides, batch, &mut self.tally.totals)).await?;
         let messages = candidates.iter().map(|c| (c.aggregate_id.as_str(), c.id, c.aggregate_type.as_str())).collect();

@@ -119,8 +119,8 @@ impl Restore {
 
     /// Closes every connection.
     pub(crate) async fn close(self) {
-        let producers = self.backfills.iter().map(|backfill| &backfill.link.producer);
-        let consumers = self.consumers.iter().map(|(link, _)| &link.consumer);
+        let producers = self.backfills.iter().map(|backfill| &backfill.link.producer.store);
+        let consumers = self.consumers.iter().map(|(link, _)| &link.consumer.store);
         for store in self.locals.iter().map(|local| &local.store).chain(producers).chain(consumers) {
             store.close().await;
         }

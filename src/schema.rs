@@ -49,7 +49,7 @@ mod seal;
 pub(crate) mod source;
 
 pub(crate) use drift::check_drift;
-pub(crate) use drift::repair::repair;
+pub(crate) use drift::fix::fix_drift;
 #[cfg(feature = "console")]
 pub(crate) use install::installation;
 pub(crate) use install::{
@@ -60,7 +60,7 @@ pub(crate) use install::{
 pub(crate) use install::{wait_for_predecessors, waits_for_predecessors};
 pub(crate) use roles::RoleSet;
 #[cfg(feature = "config-file")]
-pub(crate) use roles::{Standing, extend_roles, responder_statement, standing};
+pub(crate) use roles::{RoleStanding, extend_roles, responder_statement, standing};
 #[cfg(feature = "config-file")]
 pub(crate) use script::{Membership, grant_memberships};
 pub(crate) use source::{check_identity, own_source, set_source, source};

@@ -33,7 +33,7 @@ pub(super) fn system(cli: &Cli, matches: &ArgMatches) -> Result<System, BadUsage
         return Ok(System::of_options(global.database.clone()));
     };
     let file::File { mut services, mut parts } = file::read(&path, "with --config")?;
-    let selection = Selection::new(global.service.as_deref().map(bare), schema, &parts);
+    let selection = PartSelection::new(global.service.as_deref().map(bare), schema, &parts);
     selection.ensure_any(&parts)?;
     let mut selected: Vec<_> = parts.iter_mut().filter(|part| selection.has(part)).collect();
     overlay(&mut selected, &typed, |key| is_setting_of(&cli.command, key))?;
@@ -86,12 +86,12 @@ fn unquoted_path(path: &Path) -> PathBuf {
 }
 
 /// What `--service` and `--schema` select.
-struct Selection<'a> {
+struct PartSelection<'a> {
     service: Option<&'a str>,
     schema: Option<String>,
 }
 
-impl<'a> Selection<'a> {
+impl<'a> PartSelection<'a> {
     /// `service` can also be a part's name, such as `billing.inbox`, as metrics and alerts have it.
     /// `orders.outbox` is that service's outbox, as in the file, unless a schema has this name.
     fn new(service: Option<&'a str>, schema: Option<&str>, parts: &[Declaration]) -> Self {

@@ -12,7 +12,7 @@ use crate::display::sentence::{safe, sentence};
 use crate::display::suggestion;
 use crate::model::config::ConfigError;
 use crate::options::usage::{BadUsage, describe};
-use crate::runtime::checks::Cause;
+use crate::runtime::checks::StartupCause;
 use crate::runtime::start::StartupFailed;
 use crate::store::StoreError;
 use crate::store::error::is_denial;
@@ -59,7 +59,7 @@ pub(crate) fn report(error: &anyhow::Error) -> u8 {
         for problem in problems {
             print(problem, format);
         }
-        return if *cause == Cause::Usage { BAD_USAGE } else { FAILED };
+        return if *cause == StartupCause::Usage { BAD_USAGE } else { FAILED };
     }
     match REQUIREMENT.get().copied().flatten().filter(|_| is_denial(error.as_ref())) {
         Some(requirement) => print(&format!("{requirement}: {}", sentence(error)), format),

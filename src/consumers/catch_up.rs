@@ -9,7 +9,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
 use super::debts::{self, ConsumerId, Debt, Sender};
-use super::standing::Standing;
+use super::standing::ConsumerStanding;
 use crate::message::MessageId;
 use crate::model::outcome::Outcome;
 use crate::model::server::ServerFence;
@@ -175,7 +175,7 @@ impl CatchUp {
     }
 
     /// Lists missed messages if there are any, and otherwise pays the next debts.
-    pub(crate) async fn step(&mut self, consumer: ConsumerId, standing: &Standing) -> Result<Step, PayError> {
+    pub(crate) async fn step(&mut self, consumer: ConsumerId, standing: &ConsumerStanding) -> Result<Step, PayError> {
         let store = &self.payer.store;
         if standing.has_unlisted {
             debts::list(store, consumer).await?;

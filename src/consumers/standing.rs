@@ -15,7 +15,7 @@ const TURN: Duration = Duration::from_secs(5);
 /// What all dispatchers know of one inbox. The default is that of a healthy one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent columns")]
-pub(crate) struct Standing {
+pub(crate) struct ConsumerStanding {
     /// `None` if it is not recorded.
     pub(crate) id: Option<ConsumerId>,
     pub(crate) is_behind: bool,
@@ -35,7 +35,7 @@ pub(crate) struct Standing {
     pub(crate) server: ServerStart,
 }
 
-impl Standing {
+impl ConsumerStanding {
     pub(crate) const fn fence(&self) -> ServerFence<'_> {
         ServerFence { outbox: Some(self.server), inbox: self.key.as_ref() }
     }
@@ -46,9 +46,9 @@ pub(crate) async fn standings(
     store: &Store,
     inboxes: &[&str],
     aggregate_types: &[&str],
-) -> Result<Vec<Standing>, StoreError> {
+) -> Result<Vec<ConsumerStanding>, StoreError> {
     let query = sqlx::query_file_as!(
-        Standing,
+        ConsumerStanding,
         "src/consumers/sql/standings.sql",
         inboxes as &[&str],
         aggregate_types as &[&str]

@@ -27,7 +27,7 @@ use self::request::{Claim, ClaimRequest, Look, QueueOf};
 use self::statements::ClaimFindings;
 use self::tuning::{ClaimTuning, FinishedClaim};
 use super::capacity::{Capacity, PublishLoad, ReservedCapacity};
-use super::destination::{Admission, Destinations, PROBE_ROWS, PublishTarget};
+use super::destination::{Admission, DestinationState, Destinations, PROBE_ROWS};
 use super::lane::Lane;
 use super::shared::SharedState;
 use super::tasks::recovery::LostClaims;
@@ -423,7 +423,7 @@ impl Claimer {
 
 fn event_type_queues(destinations: &Destinations) -> Vec<QueueOf> {
     let selected = destinations.all().into_iter().filter(|target| target.is_for_event_type());
-    let queue_of = |target: Arc<PublishTarget>| QueueOf {
+    let queue_of = |target: Arc<DestinationState>| QueueOf {
         aggregate_type: target.types.names().first().cloned(),
         queue: target.destination.route().label().to_owned(),
     };

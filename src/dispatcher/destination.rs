@@ -51,7 +51,7 @@ pub(super) struct Destinations {
     max_concurrency: u32,
     publish_timeout: Duration,
     max_defer_age: Duration,
-    targets: Mutex<HashMap<Destination, Arc<PublishTarget>>>,
+    targets: Mutex<HashMap<Destination, Arc<DestinationState>>>,
     pub(super) outages: Arc<Outages>,
     last_function_success: LastSuccess,
 }
@@ -61,7 +61,7 @@ type LastSuccess = Arc<Mutex<Option<Instant>>>;
 
 /// One destination, with its policy and its state.
 #[derive(Debug)]
-pub(super) struct PublishTarget {
+pub(super) struct DestinationState {
     pub(super) destination: Destination,
     pub(super) policy: Policy,
     /// The aggregate types that go there, or its one event type.
@@ -71,7 +71,7 @@ pub(super) struct PublishTarget {
     /// The aggregate types of its [route](Destination::route).
     pub(super) route_types: TypeSet,
     pub(super) max_concurrency: u32,
-    state: Mutex<PublishTargetState>,
+    state: Mutex<LockedState>,
     outages: Arc<Outages>,
     last_function_success: LastSuccess,
     overloaded: LogRateLimiter,
@@ -79,7 +79,7 @@ pub(super) struct PublishTarget {
 }
 
 #[derive(Debug)]
-struct PublishTargetState {
+struct LockedState {
     /// While it is open, nothing is sent.
     breaker: Breaker,
     retries: Retries,
@@ -166,14 +166,14 @@ impl Destinations {
     }
 
     /// Chooses the destination's policy when it is first met.
-    pub(super) fn target(&self, destination: &Destination, publisher: &impl Publisher) -> Arc<PublishTarget> {
+    pub(super) fn target(&self, destination: &Destination, publisher: &impl Publisher) -> Arc<DestinationState> {
         let mut targets = lock(&self.targets);
         let target =
             targets.entry(destination.clone()).or_insert_with(|| Arc::new(self.new_target(destination, publisher)));
         Arc::clone(target)
     }
 
-    fn new_target(&self, destination: &Destination, publisher: &impl Publisher) -> PublishTarget {
+    fn new_target(&self, destination: &Destination, publisher: &impl Publisher) -> DestinationState {
         let policy = Policy::of(publisher, destination);
         let now = Instant::now();
 
@@ -185,7 +185,7 @@ impl Destinations {
             Concurrency::Adaptive => configured,
         };
 
-        let state = PublishTargetState {
+        let state = LockedState {
             breaker: Breaker::new(self.pause, max_concurrency, now),
             retries: Retries::new(self.pause, self.publish_timeout, pool_size as usize, now),
             attribution: Attribution::new(policy.attribution, self.pause, self.max_defer_age, now),
@@ -210,7 +210,7 @@ impl Destinations {
             selected_types.add(&other.event_type().map(TypeSet::of_event_type).unwrap_or_default());
         }
 
-        PublishTarget {
+        DestinationState {
             destination: destination.clone(),
             policy,
             types: destination.event_type().map_or_else(|| route_types.clone(), TypeSet::of_event_type),
@@ -225,20 +225,20 @@ impl Destinations {
         }
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<PublishTarget>> {
+    pub(super) fn all(&self) -> Vec<Arc<DestinationState>> {
         lock(&self.targets).values().cloned().collect()
     }
 
     /// How long the slowest request can take.
     pub(super) fn longest_request(&self) -> Duration {
-        let of_event_type = |target: &Arc<PublishTarget>| Some(target.destination.event_type()?.max_duration);
+        let of_event_type = |target: &Arc<DestinationState>| Some(target.destination.event_type()?.max_duration);
         self.all().iter().filter_map(of_event_type).fold(self.publish_timeout, Duration::max)
     }
 
     /// The limit and the bottleneck of each of a handler's destinations.
     pub(super) fn handler_loads(&self) -> Vec<HandlerLoad> {
         let now = Instant::now();
-        let load = |target: Arc<PublishTarget>| {
+        let load = |target: Arc<DestinationState>| {
             let state = lock(&target.state);
             state.bottleneck.as_ref().map(|bottleneck| HandlerLoad {
                 handler: target.destination.label().to_owned(),
@@ -308,7 +308,7 @@ impl Destinations {
 
     /// When the next pause ends.
     pub(super) fn admits_more_at(&self) -> Option<Instant> {
-        let of_target = |target: &Arc<PublishTarget>| {
+        let of_target = |target: &Arc<DestinationState>| {
             let state = lock(&target.state);
             state.admits_again_at().or(state.retries.breaker.admits_again_at())
         };
@@ -327,7 +327,7 @@ impl Destinations {
     }
 }
 
-impl PublishTargetState {
+impl LockedState {
     fn admits_again_at(&self) -> Option<Instant> {
         self.paused_until.or(self.breaker.admits_again_at())
     }
@@ -394,7 +394,7 @@ impl PublishTargetState {
     }
 }
 
-impl PublishTarget {
+impl DestinationState {
     /// Whether this is the message's destination.
     pub(super) fn takes(&self, message: &Message) -> bool {
         self.types.contains(message) && !self.selected_types.contains(message)
@@ -546,7 +546,7 @@ impl PublishTarget {
         state.update_bottleneck(now);
     }
 
-    fn record_decrease(&self, state: &mut PublishTargetState, cause: DecreaseCause, now: Instant) {
+    fn record_decrease(&self, state: &mut LockedState, cause: DecreaseCause, now: Instant) {
         state.last_decrease = Some((cause, now));
         let destination = &self.destination;
         let limit = state.slots(now);
@@ -638,7 +638,7 @@ impl PublishTarget {
     }
 
     /// One of the breakers has closed. The outage is over once both are.
-    fn recovered(&self, state: &mut PublishTargetState, down_since: Instant, now: Instant) {
+    fn recovered(&self, state: &mut LockedState, down_since: Instant, now: Instant) {
         if let Some(limit) = &mut state.limit {
             limit.restart(now);
         }
@@ -745,12 +745,12 @@ pub(super) mod tests {
     }
 
     /// Ends a request that had only this message.
-    pub(in crate::dispatcher) fn respond(target: &PublishTarget, id: MessageId, outcome: Outcome) {
+    pub(in crate::dispatcher) fn respond(target: &DestinationState, id: MessageId, outcome: Outcome) {
         let sent = [claimed_message("a", id).message];
         target.request_ends(target.request_starts(&sent, Instant::now()), &sent, vec![outcome]);
     }
 
-    pub(in crate::dispatcher) fn open(target: &PublishTarget) {
+    pub(in crate::dispatcher) fn open(target: &DestinationState) {
         respond(target, 0, Outcome::Unavailable { trouble: Trouble::Kms, error: "KmsAccessDenied".into() });
         assert!(target.is_open());
     }

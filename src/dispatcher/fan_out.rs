@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep_until};
 use super::lag::{Lag, ServerKeys};
 use crate::consumers::catch_up::{PROMPT, PayError, Payer};
 use crate::consumers::debts::{self, ConsumerId, Missed};
-use crate::consumers::standing::{self, Standing};
+use crate::consumers::standing::{self, ConsumerStanding};
 use crate::message::{Message, MessageId};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::server::{ServerFence, ServerStart};
@@ -109,7 +109,7 @@ impl InboxAttempt {
 
 impl AttemptPlan {
     /// `standings` has one for each inbox, in the order of `databases`.
-    fn new(databases: &[Vec<Destination>], standings: &[Standing]) -> Self {
+    fn new(databases: &[Vec<Destination>], standings: &[ConsumerStanding]) -> Self {
         // If no other inbox is available, this request is the probe of the route's own circuit breaker.
         let has_available =
             standings.iter().any(|it| !it.is_held && !it.is_off_route && !it.is_suspended && !it.has_trouble);
@@ -275,10 +275,10 @@ impl FanOut {
         route: &Destination,
         messages: &[(&Message, Entry)],
         server: ServerStart,
-    ) -> Result<(Vec<Standing>, Arc<ServerKeys>), Failure> {
+    ) -> Result<(Vec<ConsumerStanding>, Arc<ServerKeys>), Failure> {
         let names: Vec<_> = self.inboxes.databases(route).iter().flatten().map(Destination::as_str).collect();
         if let Some(keys) = self.lag.lowered_on(server) {
-            return Ok((vec![Standing::default(); names.len()], keys));
+            return Ok((vec![ConsumerStanding::default(); names.len()], keys));
         }
         let types: BTreeSet<_> = messages.iter().map(|(message, _)| message.aggregate_type.as_str()).collect();
         let standings = standing::standings(&self.store, &names, &Vec::from_iter(types)).await;
@@ -379,7 +379,7 @@ fn unrecorded(error: &StoreError) -> Failure {
 mod tests {
     use super::*;
 
-    const BEHIND: Standing = Standing {
+    const BEHIND: ConsumerStanding = ConsumerStanding {
         id: Some(1),
         is_behind: true,
         has_trouble: false,
@@ -391,15 +391,15 @@ mod tests {
         server: ServerStart::UNIX_EPOCH,
     };
 
-    fn failing() -> Standing {
-        Standing { has_trouble: true, ..BEHIND }
+    fn failing() -> ConsumerStanding {
+        ConsumerStanding { has_trouble: true, ..BEHIND }
     }
 
     fn inbox(name: &str) -> Destination {
         Destination::new(name)
     }
 
-    fn plan(standings: &[Standing; 2]) -> AttemptPlan {
+    fn plan(standings: &[ConsumerStanding; 2]) -> AttemptPlan {
         AttemptPlan::new(&[vec![inbox("a"), inbox("b")]], standings)
     }
 
@@ -420,25 +420,28 @@ mod tests {
     #[test]
     fn healthy_inboxes_of_one_database_share_a_transaction() {
         let attempts = vec![InboxAttempt::Together(vec![inbox("a"), inbox("b")])];
-        assert_eq!(plan(&[Standing::default(), Standing::default()]), AttemptPlan { attempts, missed: Vec::new() });
+        assert_eq!(
+            plan(&[ConsumerStanding::default(), ConsumerStanding::default()]),
+            AttemptPlan { attempts, missed: Vec::new() }
+        );
     }
 
     #[test]
     fn an_inbox_that_fails_is_suspended_is_held_is_off_the_route_or_has_unlisted_debts_is_not_tried() {
-        let held = Standing { is_held: true, ..Standing::default() };
-        let off_route = Standing { is_off_route: true, ..Standing::default() };
+        let held = ConsumerStanding { is_held: true, ..ConsumerStanding::default() };
+        let off_route = ConsumerStanding { is_off_route: true, ..ConsumerStanding::default() };
         for standing in [
             failing(),
-            Standing { is_suspended: true, ..BEHIND },
+            ConsumerStanding { is_suspended: true, ..BEHIND },
             held,
             off_route,
-            Standing { has_unlisted: true, ..BEHIND },
+            ConsumerStanding { has_unlisted: true, ..BEHIND },
         ] {
             let expected = AttemptPlan {
                 attempts: vec![InboxAttempt::Alone(inbox("a"))],
                 missed: vec![missed(&inbox("b"), None)],
             };
-            assert_eq!(plan(&[Standing::default(), standing]), expected);
+            assert_eq!(plan(&[ConsumerStanding::default(), standing]), expected);
         }
     }
 

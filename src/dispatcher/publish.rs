@@ -23,7 +23,7 @@ use super::capacity::{CapacityPermit, ClaimedMessage, PublishLoad, WriteUrgency}
 use super::destination::breaker::BreakerTransition;
 use super::destination::outages::Outage;
 use super::destination::policy::{Identity, Policy, Prefetch};
-use super::destination::{Destinations, PROBE_ROWS, PublishTarget};
+use super::destination::{DestinationState, Destinations, PROBE_ROWS};
 use super::fan_out::FanOut;
 use super::finalizer::statements::Settlement;
 use super::lane::Lane;
@@ -229,7 +229,7 @@ impl<P: Publisher> PublishStage<P> {
         // One instant for both calls: a pause that ended between them would wake nobody.
         let now = Instant::now();
         let group_batching = self.config.group_batching as usize;
-        let access = |target: &PublishTarget| target.access(now);
+        let access = |target: &DestinationState| target.access(now);
         while let Some(batch) = self.ready.take(self.publisher.as_ref(), access, group_batching) {
             self.start(batch);
         }
@@ -390,14 +390,14 @@ impl<P: Publisher> PublishStage<P> {
 
     /// Releases the waiting lanes of a hanging message's type, if the handler's calls crowd out others.
     /// They were claimed while calls were quick, and each may now keep a slot until its timeout.
-    async fn release_if_crowded(&mut self, target: &Arc<PublishTarget>, hanging: &Message) {
+    async fn release_if_crowded(&mut self, target: &Arc<DestinationState>, hanging: &Message) {
         if target.is_crowded_by_calls() {
             self.verdicts.release_lanes(self.ready.take_of_type(target, hanging)).await;
         }
     }
 
     /// Releases a destination's lanes when its circuit breaker opens, and wakes the claimer when it closes.
-    async fn follow_breaker(&mut self, target: &Arc<PublishTarget>, transition: BreakerTransition) {
+    async fn follow_breaker(&mut self, target: &Arc<DestinationState>, transition: BreakerTransition) {
         match transition {
             BreakerTransition::Closed => return self.wakeup.wake(WakeReason::BreakerClosed),
             BreakerTransition::Opened => self.verdicts.summary.outages += 1,
@@ -412,7 +412,7 @@ impl<P: Publisher> PublishStage<P> {
 
     /// Queues a lane for its next request. Only here does a lane return from a request, so it never has
     /// two in flight (P2).
-    async fn continue_lane(&mut self, target: &Arc<PublishTarget>, step: LaneStep) {
+    async fn continue_lane(&mut self, target: &Arc<DestinationState>, step: LaneStep) {
         match step {
             LaneStep::Advance(lane) => {
                 if lane.runs_low() {

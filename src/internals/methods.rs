@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::{
-    Access, Contents, Failing, FoundOfAKind, History, HistoryPart, InTrouble, Inversions, Listener, NewSource,
-    Original, Parked, PastSample, Purged, Receipt, Recovered, Repairs, RouteConflict, Row, Sample, SourceError, Stats,
-    Swept, Verification, Verified,
+    Access, Contents, DriftFixes, Failing, FoundOfAKind, History, HistoryPart, InTrouble, Inversions, Listener,
+    NewSource, Original, Parked, PastSample, Purged, Receipt, Recovered, RouteConflict, Row, Sample, SourceError,
+    Stats, Swept, Verification, Verified,
 };
 use crate::message::MessageId;
 use crate::model::check::Check;
@@ -62,7 +62,7 @@ forward! {
     sample_history() -> Result<Vec<PastSample>, StoreError> = inspect::sample;
     audit(filter: AuditFilter<'_>, limit: u32) -> Result<Vec<Answered>, StoreError> = inspect::audit;
     broken_adoptions() -> Result<Vec<String>, StoreError> = inspect::check;
-    repair() -> Result<Repairs, StoreError> = schema::drift::repair;
+    fix_drift() -> Result<DriftFixes, StoreError> = schema::drift::fix;
     overtaken(deaths: &[Death]) -> Result<Vec<Overtaken>, StoreError> = operator::resolution;
     replaced_contents(id: MessageId) -> Result<Vec<Replaced>, StoreError> = operator::resolution;
     hold(kind: HoldKind, name: &str, by: &str, reason: &str) -> Result<(), HoldError> = operator::hold;

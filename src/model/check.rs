@@ -23,13 +23,13 @@ pub(crate) const STATEMENTS: &str = "statements";
 pub(crate) const PAUSE: &str = "pause";
 pub(crate) const SHARED_ROLES: &str = "shared roles";
 
-/// What [`Store::repair`](crate::Store::repair) did about schema drift.
+/// What a migration did about schema drift.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 #[doc(hidden)]
-pub struct Repairs {
-    /// The faults that were repaired.
-    pub repaired: Vec<String>,
+pub struct DriftFixes {
+    /// The faults that were fixed.
+    pub fixed: Vec<String>,
     /// The faults that remain, each with its remedy.
     pub remaining: Vec<String>,
 }

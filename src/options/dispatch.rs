@@ -44,7 +44,7 @@ pub(crate) struct DispatchArgs {
     #[command(flatten)]
     warnings: WarningArgs,
     #[command(flatten)]
-    routing: RoutingArgs,
+    pub(super) routing: RoutingArgs,
     #[command(flatten)]
     webhooks: WebhookArgs,
     #[command(flatten)]

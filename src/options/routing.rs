@@ -144,6 +144,17 @@ impl RoutingArgs {
         Ok(())
     }
 
+    /// Adds these routes, and leaves all other types to the application in this process.
+    pub(crate) fn embed(&mut self, routes: &[DeclaredRoute]) {
+        self.embedded_handler = true;
+        for DeclaredRoute { aggregate_type, destination } in routes.iter().cloned() {
+            match aggregate_type {
+                Some(name) => self.route.push(RouteList(Ok(vec![(name, destination)]))),
+                None => self.queue_url.push(destination),
+            }
+        }
+    }
+
     /// Ignores `--queue-url`.
     pub(crate) fn clear_queue_url(&mut self) {
         self.queue_url.clear();

@@ -5,6 +5,7 @@ use clap::Args;
 use super::database::DatabaseArgs;
 use super::dispatch::DispatchArgs;
 use super::kafka::SubscriptionArgs;
+use super::routing::RoutingArgs;
 use super::usage::BadUsage;
 use crate::inbox::receiving::VISIBILITY_TIMEOUT;
 use crate::input::values::Span;
@@ -46,6 +47,10 @@ pub(crate) struct Job {
 }
 
 impl RunArgs {
+    pub(crate) const fn routing(&mut self) -> &mut RoutingArgs {
+        &mut self.dispatch.routing
+    }
+
     pub(crate) fn job(self, database: &DatabaseArgs) -> Job {
         let Self { drain, fail_if_left, listen, dispatch } = self;
         Job { setup: dispatch.read(database), listen, drain, fail_if_left }
@@ -85,6 +90,10 @@ pub(crate) struct ReceiveArgs {
 }
 
 impl ReceiveArgs {
+    pub(crate) const fn routing(&mut self) -> &mut RoutingArgs {
+        self.run.routing()
+    }
+
     /// Fills an inbox and dispatches it.
     pub(crate) fn job(mut self, database: &DatabaseArgs) -> Result<Job, BadUsage> {
         let queues = Queues {

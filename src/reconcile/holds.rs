@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use super::observation::{Observation, Standing};
+use super::observation::{MessageStanding, Observation};
 use super::sides::Sides;
 use crate::message::MessageId;
 use crate::store::{StoreError, failed};
@@ -22,12 +22,12 @@ impl Holds {
     pub(super) async fn mark(&mut self, sides: &Sides, observations: &mut [Observation<'_>]) -> Result<(), StoreError> {
         let held = held_debts(sides, observations).await?;
         for Observation { message, standing } in observations {
-            let Standing::Absent { is_owed, .. } = *standing else { continue };
+            let MessageStanding::Absent { is_owed, .. } = *standing else { continue };
             if held.contains(&message.id) {
                 self.held_aggregate = Some(message.aggregate_id.clone());
             }
             if self.held_aggregate.as_ref() == Some(&message.aggregate_id) {
-                *standing = if is_owed { Standing::Held } else { Standing::LostBehindHeld };
+                *standing = if is_owed { MessageStanding::Held } else { MessageStanding::LostBehindHeld };
             }
         }
         Ok(())
@@ -36,7 +36,7 @@ impl Holds {
 
 /// The messages that the inbox lacks and is owed, and that a hold keeps from it.
 async fn held_debts(sides: &Sides, observations: &[Observation<'_>]) -> Result<HashSet<MessageId>, StoreError> {
-    let is_owed = |it: &&Observation<'_>| matches!(it.standing, Standing::Absent { is_owed: true, .. });
+    let is_owed = |it: &&Observation<'_>| matches!(it.standing, MessageStanding::Absent { is_owed: true, .. });
     let owed: Vec<_> = observations.iter().filter(is_owed).map(|it| it.message).collect();
     let Some(consumer) = sides.expectation.record().filter(|_| !owed.is_empty()) else { return Ok(HashSet::new()) };
 

@@ -9,11 +9,11 @@ use super::report::Reason;
 #[derive(Clone, Copy)]
 pub(crate) struct Observation<'a> {
     pub(crate) message: &'a Written,
-    pub(crate) standing: Standing<'a>,
+    pub(crate) standing: MessageStanding<'a>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing<'a> {
+pub(crate) enum MessageStanding<'a> {
     /// Sent, and received.
     Received,
     /// Sent, however recently, and not received.
@@ -50,19 +50,19 @@ impl<'a> Observation<'a> {
         let standing = match (candidate.origin, lookup.state) {
             (_, State::Expired | State::LegacyMark) => return None,
             (_, State::Absent | State::Overtaken) if candidate.excuse == Some(Reason::Abandoned) => return None,
-            (_, State::Absent | State::Overtaken) if is_excluded => Standing::Excluded,
+            (_, State::Absent | State::Overtaken) if is_excluded => MessageStanding::Excluded,
             (Origin::Older, State::Absent | State::Overtaken) => {
-                (candidate.excuse.is_none() && lookup.other_source.is_none()).then_some(Standing::OlderAbsent)?
+                (candidate.excuse.is_none() && lookup.other_source.is_none()).then_some(MessageStanding::OlderAbsent)?
             }
-            (Origin::Older, _) => Standing::OlderReceived,
-            (Origin::Sent | Origin::SentRecently, State::Absent | State::Overtaken) => Standing::Absent {
+            (Origin::Older, _) => MessageStanding::OlderReceived,
+            (Origin::Sent | Origin::SentRecently, State::Absent | State::Overtaken) => MessageStanding::Absent {
                 is_overtaken: lookup.state == State::Overtaken,
                 is_owed: candidate.excuse == Some(Reason::Owed),
                 other_source: lookup.other_source.as_deref(),
             },
-            (Origin::Sent | Origin::SentRecently, _) => Standing::Received,
-            (Origin::Exempt(Reason::Erased), _) => Standing::Erased,
-            (Origin::Exempt(Reason::Unsent), State::Absent | State::Overtaken) => Standing::Unsent,
+            (Origin::Sent | Origin::SentRecently, _) => MessageStanding::Received,
+            (Origin::Exempt(Reason::Erased), _) => MessageStanding::Erased,
+            (Origin::Exempt(Reason::Unsent), State::Absent | State::Overtaken) => MessageStanding::Unsent,
             _ => return None,
         };
         Some(Self { message: candidate.written.as_ref()?, standing })

@@ -25,7 +25,7 @@ use super::coverage::Coverage;
 use super::findings::{Differing, Findings, KINDS};
 use super::producer::SendPosition;
 use super::report::Kind;
-use super::selection::{COMMIT_MARGIN, Selection};
+use super::selection::{COMMIT_MARGIN, ComparedMessages};
 use crate::model::moment::Moment;
 
 /// The default interval of full comparisons.
@@ -133,15 +133,15 @@ impl Progress {
     }
 
     /// What the next short comparison reads.
-    pub(super) fn selection(&self) -> Selection {
-        Selection { listed: self.findings.listed(), sent_after: self.compared_until }
+    pub(super) fn selection(&self) -> ComparedMessages {
+        ComparedMessages { listed: self.findings.listed(), sent_after: self.compared_until }
     }
 
     /// The messages that are counted as missing, and those that were not compared yet.
     #[cfg(feature = "cli")]
-    pub(super) fn possibly_missing(&self) -> Selection {
+    pub(super) fn possibly_missing(&self) -> ComparedMessages {
         let listed = self.findings.of(Kind::Missing).map(|missing| missing.listed.clone());
-        Selection { listed: listed.unwrap_or_default(), sent_after: self.compared_until }
+        ComparedMessages { listed: listed.unwrap_or_default(), sent_after: self.compared_until }
     }
 
     /// Whether a full comparison has judged all that a predecessor of these servers may have lost.

@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use super::coverage::Coverage;
 use super::pair::{InboxIdentity, Sighting};
 use super::progress::Progress;
-use super::selection::Selection;
+use super::selection::ComparedMessages;
 use super::server;
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
@@ -18,7 +18,7 @@ const PRECEDENTS: i64 = 200;
 pub(crate) struct Reported {
     /// What they count as missing, and all that they have not compared yet. `None` unless one has finished a full
     /// comparison.
-    pub(crate) possibly_missing: Option<Selection>,
+    pub(crate) possibly_missing: Option<ComparedMessages>,
     /// One for each schedule that has stored it.
     pub(crate) coverages: Vec<Coverage>,
     /// The earliest of their fixed starts, if each has one.
@@ -57,7 +57,7 @@ fn fixed_start(schedules: &[Progress]) -> Option<DateTime<Utc>> {
     starts.min().flatten()
 }
 
-fn union(mut one: Selection, other: Selection) -> Selection {
+fn union(mut one: ComparedMessages, other: ComparedMessages) -> ComparedMessages {
     one.listed.extend(other.listed);
     one.sent_after = one.sent_after.min(other.sent_after);
     one

@@ -19,7 +19,7 @@ pub(super) const COMMIT_MARGIN: Duration = Duration::from_mins(1);
 
 /// The messages to compare in place of all.
 #[derive(Clone, Debug)]
-pub(crate) struct Selection {
+pub(crate) struct ComparedMessages {
     pub(crate) listed: BTreeSet<SendPosition>,
     /// Also all that were sent after this position, except those that may still be in flight.
     pub(crate) sent_after: SendPosition,
@@ -36,7 +36,7 @@ pub(super) struct SelectionScan {
 }
 
 impl SelectionScan {
-    pub(super) fn new(Selection { listed, sent_after }: Selection) -> Self {
+    pub(super) fn new(ComparedMessages { listed, sent_after }: ComparedMessages) -> Self {
         let ids: Vec<_> = listed.into_iter().map(|SendPosition(_, id)| id).collect();
         Self { unread_ids: ids.into_iter(), first: sent_after, reached: sent_after, has_ended: false }
     }

@@ -22,7 +22,7 @@ use crate::message::MessageId;
 use crate::model::moment::Moment;
 use crate::model::target::HoldKind;
 use crate::publisher::routes::Routes;
-use crate::reconcile::{Observation, Parties, Standing};
+use crate::reconcile::{MessageStanding, Observation, Parties};
 use crate::resend::records::Resend;
 use crate::resend::{Draft, Purpose, Run, Wait};
 use crate::store::Login;
@@ -80,7 +80,7 @@ impl Backfill {
         let name: String = inbox.report.source.chars().filter(char::is_ascii_alphanumeric).take(30).collect();
         let destination = format!("{INBOX_PREFIX}{}@restored-{}", inbox.report.schema, name.to_ascii_lowercase());
 
-        let resends = resend::resends(&link.producer).await.map_err(at(&link.subject))?;
+        let resends = resend::resends(&link.producer.store).await.map_err(at(&link.subject))?;
         let is_ours =
             |it: &Resend| it.queue_url.as_ref() == Some(&destination) && it.source.as_ref() == Some(&link.source);
         let resumes = resends.iter().find(|it| it.finished_at.is_none() && is_ours(it)).map(|it| it.id);
@@ -167,7 +167,7 @@ impl Backfill {
         // A restored inbox must answer first, since even its list of event types is in doubt.
         let link = &self.link;
         let is_reliable = !self.comparison.survey.is_unreliable(&link.syntax) && self.cut_question().is_none();
-        if link.is_repair && is_reliable && !link.waits.aggregates().is_empty() {
+        if link.is_repair() && is_reliable && !link.waits.aggregates().is_empty() {
             Extent::Waiting
         } else {
             Extent::Nothing
@@ -182,13 +182,13 @@ impl Backfill {
         let (survey, extent) = (&self.comparison.survey, self.extent());
         let mut aggregate_with_unsent = None;
         move |observation| match (observation.standing, extent) {
-            (Standing::Unsent, _) => {
+            (MessageStanding::Unsent, _) => {
                 aggregate_with_unsent = Some(observation.message.aggregate_id.clone());
                 false
             }
             _ if aggregate_with_unsent.as_ref() == Some(&observation.message.aggregate_id) => false,
-            (Standing::Absent { .. }, Extent::Waiting) => survey.completes_wait(observation),
-            (Standing::Absent { .. }, Extent::All | Extent::Nothing) => survey.is_meant(observation.message),
+            (MessageStanding::Absent { .. }, Extent::Waiting) => survey.completes_wait(observation),
+            (MessageStanding::Absent { .. }, Extent::All | Extent::Nothing) => survey.is_meant(observation.message),
             _ => false,
         }
     }
@@ -215,12 +215,12 @@ impl Backfill {
         let (Link { producer, consumer, source, subject, .. }, survey) = (&self.link, &self.comparison.survey);
 
         // Holds delay the producer's other consumers too, so they are placed only against live messages.
-        let leases = registry::route_leases(consumer).await.map_err(at(subject))?;
+        let leases = registry::route_leases(&consumer.store).await.map_err(at(subject))?;
         let hold = survey.has_direct_route() || leases.iter().any(|lease| lease.consumer.is_some());
         let purpose = Purpose::Missing { queue_url: &self.destination, source, hold };
         let draft = match mandate {
-            Some(Mandate { by, reason, rate }) => Draft::new(producer, purpose, rate, by, reason).await,
-            None => Draft::dry_run(producer, purpose).await,
+            Some(Mandate { by, reason, rate }) => Draft::new(&producer.store, purpose, rate, by, reason).await,
+            None => Draft::dry_run(&producer.store, purpose).await,
         };
 
         let (mut draft, mut reconciliation) = (draft.map_err(at(subject))?, self.link.start().await?);
@@ -253,7 +253,7 @@ impl Backfill {
         let logins = Logins::only(&self.destination, self.login.clone(), 1);
         let inbox = InboxPublisher::new(&Routes::All(self.destination.clone()), logins, source);
 
-        let run = Run::acquire(producer, id, Some(mandate.rate), stop.clone(), observe).await.map_err(at(subject))?;
+        let run = Run::acquire(&producer.store, id, Some(mandate.rate), stop.clone(), observe).await.map_err(at(subject))?;
         let result = Box::pin(run.publish(&inbox)).await;
         inbox.disconnect().await;
 
@@ -267,7 +267,7 @@ impl Backfill {
                  command, or run {}",
                 problem.id,
                 problem.cause,
-                self.link.producer_locator.command(&format!("resend cancel {id} --reason TEXT"))
+                self.link.producer.locator.command(&format!("resend cancel {id} --reason TEXT"))
             )));
         }
 
@@ -277,7 +277,7 @@ impl Backfill {
 
     /// The inbox's destinations that an operator holds at the producer.
     pub(super) async fn held_destinations(&self) -> Result<Vec<String>, RestoreError> {
-        let holds = operator::holds_from(&self.link.producer, Some((HoldKind::Queue, "")), MAX_HOLDS, 0).await;
+        let holds = operator::holds_from(&self.link.producer.store, Some((HoldKind::Queue, "")), MAX_HOLDS, 0).await;
         let names = holds.map_err(at(&self.link.subject))?.into_iter().map(|hold| hold.name);
         let own = self.comparison.survey.own_destinations();
         Ok(names.filter(|name| members(name).any(|member| own.contains(member))).collect())

@@ -27,7 +27,7 @@ use crate::consumers::standing;
 use crate::message::MessageId;
 use crate::publisher::Destination;
 use crate::publisher::routes::Routes;
-use crate::reconcile::{Observation, Standing};
+use crate::reconcile::{MessageStanding, Observation};
 use crate::resend::{Draft, Purpose};
 use crate::store::failed;
 use crate::transport::client::Client as _;
@@ -80,7 +80,7 @@ impl Backfill {
         let logins = Logins::only(&consumer.inbox, self.login.clone(), CONNECTIONS);
         let inboxes = InboxPublisher::new(&Routes::All(consumer.inbox.clone()), logins, &self.link.source);
         let payer = Payer {
-            store: self.link.producer.clone().with_query_timeout(),
+            store: self.link.producer.store.clone().with_query_timeout(),
             inboxes: inboxes.clone(),
             inbox: Destination::new(&consumer.inbox),
             timeout: REQUEST_TIMEOUT,
@@ -94,11 +94,11 @@ impl Backfill {
 
     /// Whether a repair has lost messages to store, whose debts a hold could keep back.
     async fn must_pass_holds(&self, consumer: &Consumer) -> Result<bool, RestoreError> {
-        if !self.link.is_repair || self.comparison.survey.counts().missing == 0 {
+        if !self.link.is_repair() || self.comparison.survey.counts().missing == 0 {
             return Ok(false);
         }
         let query = sqlx::query_file_scalar!("src/restore/sql/has_holds.sql", consumer.inbox);
-        let has_holds = query.fetch_one(self.link.producer.executor()).await;
+        let has_holds = query.fetch_one(self.link.producer.store.executor()).await;
         has_holds.map_err(failed("search for holds")).map_err(at(&self.link.subject))
     }
 
@@ -111,7 +111,7 @@ impl Backfill {
         let lacking = self.comparison.survey.counts().lacking() as i64;
         let query =
             sqlx::query_file!("src/restore/sql/audit_backfill.sql", consumer.inbox, lacking, by, reason, watermark);
-        let audited = query.execute(self.link.producer.executor()).await;
+        let audited = query.execute(self.link.producer.store.executor()).await;
         audited.map(drop).map_err(failed("audit the backfill")).map_err(at(&self.link.subject))
     }
 
@@ -123,7 +123,7 @@ impl Backfill {
 
         // It writes nothing. It checks each message's source, and finds the moves.
         let purpose = Purpose::Missing { queue_url: &self.destination, source: &link.source, hold: false };
-        let mut draft = Draft::dry_run(&link.producer, purpose).await.map_err(at(&link.subject))?;
+        let mut draft = Draft::dry_run(&link.producer.store, purpose).await.map_err(at(&link.subject))?;
         let mut reconciliation = link.start().await?;
         let mut last = 0;
 
@@ -132,9 +132,9 @@ impl Backfill {
             let mut in_flight = Vec::new();
             let select = |Observation { message, standing }: Observation<'_>| {
                 let selected = match standing {
-                    Standing::Absent { .. } => &mut sent,
+                    MessageStanding::Absent { .. } => &mut sent,
                     // The lost database may have confirmed it, and then nothing sends it again.
-                    Standing::Unsent if message.is_processing => &mut in_flight,
+                    MessageStanding::Unsent if message.is_processing => &mut in_flight,
                     _ => return,
                 };
                 if survey.is_meant(message) {
@@ -153,7 +153,7 @@ impl Backfill {
             let owed: Vec<_> = sent.iter().chain(&in_flight).map(|(aggregate, id)| (aggregate.as_str(), *id)).collect();
             let Some(highest) = owed.iter().map(|(_, id)| *id).max() else { continue };
             last = last.max(highest);
-            match debts::owe(&link.producer, &missed, &owed, &link.source).await {
+            match debts::owe(&link.producer.store, &missed, &owed, &link.source).await {
                 Err(error) if debts::is_refusal(&error) => return Ok(Recording::NeedsResend),
                 result => result.map_err(at(&link.subject))?,
             }
@@ -179,7 +179,7 @@ impl Backfill {
             debts::list(store, consumer.id).await.map_err(at(subject))?;
         }
         let limit = (rate.get() as usize / STEPS_PER_SECOND).clamp(1, MAX_DEBTS);
-        let sender = if self.link.is_repair { Sender::Repair } else { Sender::Restore };
+        let sender = if self.link.is_repair() { Sender::Repair } else { Sender::Restore };
         let mut position = (String::new(), 0);
         loop {
             let started = Instant::now();

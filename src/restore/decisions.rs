@@ -19,7 +19,7 @@ fn lost(link: &Link) -> String {
          again, or reverse its effect at the consumer, unless that has skipped or gated it. \
          Once all are settled, add {} to {}, with a time \
          after the last one was received",
-        link.producer_locator.reconcile(&link.consumer_locator, " --older-than=0s"),
+        link.producer.locator.reconcile(&link.consumer.locator, " --older-than=0s"),
         link.syntax.key("since"),
         link.syntax.place()
     )
@@ -125,7 +125,7 @@ pub(super) fn of_inbox(backfill: &Backfill) -> Vec<Decision> {
     let unsent = format!(
         "attempted by the producer, but not recorded as sent, so they can still be lost as duplicates: repeat this \
          command once they are sent. {} shows what stops them",
-        backfill.link.producer_locator.command("status")
+        backfill.link.producer.locator.command("status")
     );
     let open = counted([
         (Topic::Missing, missing, "sent, and still not in the inbox: repeat this command"),
@@ -171,7 +171,7 @@ pub(super) fn of_consumer(link: &Link, comparison: &Comparison, is_catching_up: 
     let Comparison { survey, totals, .. } = comparison;
     let lost = lost(link);
     let missing = if survey.expectation().waiting_since().is_some() {
-        &format!("lost by the consumer's database: {}", restore_advice(&link.consumer_locator))
+        &format!("lost by the consumer's database: {}", restore_advice(&link.consumer.locator))
     } else {
         "sent, but not received yet: repeat this command once the consumer has emptied its queue. If they stay, \
          repair it as docs/operations/repairing.md describes"
@@ -238,7 +238,7 @@ pub(super) fn of_lost_debts(
 
 /// Messages that wait for an operator at the consumer.
 fn stuck(totals: &Totals, link: &Link) -> impl Iterator<Item = (Topic, String)> + use<> {
-    let consumer = &link.consumer_locator;
+    let consumer = &link.consumer.locator;
     let list = consumer.command(if link.has_inbox { "blocked" } else { "consumer late" });
     let list = format!("{list} lists each once those ahead of it are handled, and says what to check");
     let late = format!("stored as gates behind a later message: {list}");
@@ -259,7 +259,7 @@ fn stuck(totals: &Totals, link: &Link) -> impl Iterator<Item = (Topic, String)> 
 }
 
 pub(super) fn held(backfill: &Backfill, destination: &str) -> Decision {
-    let unhold = backfill.link.producer_locator.command(&format!("unhold {}", option("destination", destination)));
+    let unhold = backfill.link.producer.locator.command(&format!("unhold {}", option("destination", destination)));
     let text = format!("the inbox is ready for new messages: run {unhold}");
     Decision::new(Topic::Held, &backfill.link.subject, text)
 }
@@ -267,7 +267,7 @@ pub(super) fn held(backfill: &Backfill, destination: &str) -> Decision {
 /// What is owed arrives by itself, and in order.
 pub(super) fn owed(link: &Link, comparison: &Comparison) -> Option<String> {
     let count = comparison.totals.not_compared.get(&Reason::Owed)?.saturating_sub(comparison.survey.counts().held);
-    let list = link.producer_locator.command("consumer list");
+    let list = link.producer.locator.command("consumer list");
     let text = format!("it is still owed {count} of the messages, and catches up by itself: see {list}");
     (count > 0).then(|| format!("{}: {text}", link.subject))
 }
@@ -276,7 +276,7 @@ pub(super) fn owed(link: &Link, comparison: &Comparison) -> Option<String> {
 pub(super) fn only_reported(link: &Link) -> Option<String> {
     let compared = if link.histories.is_some() {
         "only the aggregates that lack a reported, an awaited or a recent message were compared"
-    } else if link.scheduled.as_ref()?.is_limited() {
+    } else if link.scheduled()?.is_limited() {
         "only the types and the period of the schedule were compared"
     } else {
         return None;
@@ -287,7 +287,7 @@ pub(super) fn only_reported(link: &Link) -> Option<String> {
 /// Both choices for the messages that an inbox discarded before it took their type.
 pub(super) fn once_discarded(link: &Link, Comparison { once_discarded, .. }: &Comparison) -> Option<String> {
     let count: u64 = once_discarded.values().sum();
-    let acknowledge = link.consumer_locator.command("acknowledge --event-type=NAME --reason TEXT");
+    let acknowledge = link.consumer.locator.command("acknowledge --event-type=NAME --reason TEXT");
     let text = format!(
         "{count} of the missing messages are from a time when the inbox discarded their type ({}). If it needs them, \
          let this repair store them. If not, first run {acknowledge} for each type",
@@ -310,7 +310,7 @@ pub(super) fn left_held(link: &Link, comparison: &Comparison) -> Option<String> 
     let text = format!(
         "{count} of the messages are held and only owed, so they are left out. They arrive once the hold is \
          released: see {}",
-        link.producer_locator.command("holds")
+        link.producer.locator.command("holds")
     );
     (count > 0).then(|| format!("{}: {text}", link.subject))
 }
@@ -320,7 +320,7 @@ pub(super) fn of_held_predecessors(link: &Link, comparison: &Comparison) -> Vec<
     let text = format!(
         "lost, but behind held ones of the same aggregate that are only owed: release the hold that {} lists, \
          and repeat this command",
-        link.producer_locator.command("holds")
+        link.producer.locator.command("holds")
     );
     about(link, counted([(Topic::Held, comparison.survey.lost_behind_held(), text)]))
 }

@@ -60,7 +60,7 @@ impl RestoredList {
     /// Asks about the types of one producer that the inbox discards. Those that the operator's
     /// `event-type=` keys leave out are not among them.
     pub(super) fn question(&self, link: &Link, mut discarded: BTreeSet<&str>) -> Option<Question> {
-        let inbox = &link.consumer_locator;
+        let inbox = &link.consumer.locator;
         let place = link.syntax.place();
         let are_named = !link.filter.event_types.is_empty();
 

@@ -25,7 +25,7 @@ impl Backfill {
         let (Mandate { by, reason, .. }, count) = (mandate, exclusions.len() as i64);
         let audit = sqlx::query_file!("src/restore/sql/audit_exclusions.sql", self.destination, count, by, reason);
         audit
-            .execute(link.producer.executor())
+            .execute(link.producer.store.executor())
             .await
             .map_err(failed("audit the backfill"))
             .map_err(at(&link.subject))?;
@@ -37,7 +37,8 @@ impl Backfill {
             let (aggregates, ids): (Vec<_>, Vec<_>) = batch.iter().map(|it| (it.aggregate_id.as_str(), it.id)).unzip();
             let query =
                 sqlx::query_file_scalar!("src/restore/sql/exclude.sql", link.source, &aggregates as &[&str], &ids);
-            let excluded = query.fetch_one(link.consumer.executor()).await.map_err(failed("exclude awaited messages"));
+            let excluded =
+                query.fetch_one(link.consumer.store.executor()).await.map_err(failed("exclude awaited messages"));
             self.report.excluded += excluded.map_err(at(&link.subject))?.unsigned_abs();
         }
         self.compare(stop).await

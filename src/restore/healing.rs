@@ -30,9 +30,9 @@ pub(super) struct DirectRoute {
 impl DirectRoute {
     pub(super) async fn read(link: &Link, consumer: &Consumer) -> Result<Self, StoreError> {
         // The watermark first: it advances only after the server is accepted.
-        let watermark = watermark::read(&link.consumer, &consumer.watermark_id).await?;
-        let key = watermark::server(&link.consumer).await?.key;
-        let trust = healing::trust(&link.producer, &consumer.inbox, key.as_ref()).await?;
+        let watermark = watermark::read(&link.consumer.store, &consumer.watermark_id).await?;
+        let key = watermark::server(&link.consumer.store).await?.key;
+        let trust = healing::trust(&link.producer.store, &consumer.inbox, key.as_ref()).await?;
         let backup_time = match trust {
             Trust::FencedOff => watermark.map(|watermark| watermark.complete_until),
             Trust::Compared => audited_watermark(link, consumer).await?,
@@ -42,19 +42,19 @@ impl DirectRoute {
             watermark_id: consumer.watermark_id.clone(),
             has_new_server: trust == Trust::FencedOff,
             backup_time,
-            purged_before: healing::purged_before(&link.producer, consumer.id).await?,
+            purged_before: healing::purged_before(&link.producer.store, consumer.id).await?,
         })
     }
 
     /// Ends the inbox's wait. If the route is held, it prevents the wait that would follow its release.
     pub(super) async fn approve(&self, link: &Link) -> Result<(), RestoreError> {
-        watermark::approve(&link.consumer, &self.watermark_id).await.map_err(at(&link.subject))
+        watermark::approve(&link.consumer.store, &self.watermark_id).await.map_err(at(&link.subject))
     }
 }
 
 /// The watermark at the inbox's last loss, for a restore that is repeated after the route has resumed.
 async fn audited_watermark(link: &Link, consumer: &Consumer) -> Result<Option<DateTime<Utc>>, StoreError> {
-    let entries = inspect::audit(&link.producer, AuditFilter::default(), RECENT_ENTRIES).await?;
+    let entries = inspect::audit(&link.producer.store, AuditFilter::default(), RECENT_ENTRIES).await?;
     let mut own = entries.iter().filter(|entry| entry.kind == "queue" && entry.name == consumer.inbox);
     Ok(own.find_map(|entry| entry.before["complete_until"].as_str()?.parse().ok()))
 }

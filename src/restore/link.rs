@@ -16,8 +16,8 @@ use crate::model::event_type::unversioned;
 use crate::model::locator::Locator;
 use crate::reconcile::waits::Waits;
 use crate::reconcile::{
-    Coverage, Description, Difference, FileLink, Histories, Kind, Observation, ReconcileError, Reconciliation, Scope,
-    SettingNames, Standing, Totals, Written,
+    Coverage, Description, Difference, FileLink, Histories, Kind, MessageStanding, Observation, ReconcileError,
+    Reconciliation, Scope, SettingNames, Totals, Written,
 };
 use crate::store::{Store, failed};
 
@@ -30,21 +30,15 @@ pub(super) struct Link {
     pub(super) syntax: Syntax,
     /// The index of the restored inbox or outbox.
     pub(super) local: usize,
-    pub(super) producer: Store,
-    pub(super) consumer: Store,
-    /// How suggested commands name the two sides.
-    pub(super) producer_locator: Locator,
-    pub(super) consumer_locator: Locator,
+    pub(super) producer: LinkEnd,
+    pub(super) consumer: LinkEnd,
     /// If not, the consumer only has a deduplication record.
     pub(super) has_inbox: bool,
     pub(super) source: String,
     pub(super) marks_name: Option<String>,
     pub(super) filter: Filter,
     pub(super) file: Option<FileLink>,
-    /// Unlike a restore, a repair leaves held messages that are only owed, and those that are being sent.
-    pub(super) is_repair: bool,
-    /// Set for the repair that an alert asks for.
-    pub(super) scheduled: Option<ScheduledScope>,
+    pub(super) purpose: LinkPurpose,
     /// Set if only these aggregates are compared.
     pub(super) histories: Option<Histories>,
     /// A fixed `reconcile-since`, of the file or of the running schedules.
@@ -52,6 +46,24 @@ pub(super) struct Link {
     pub(super) overrides: Overrides,
     /// As of the last [`read_waits`](Self::read_waits).
     pub(super) waits: Arc<Waits>,
+}
+
+/// One side of a link.
+#[derive(Debug)]
+pub(super) struct LinkEnd {
+    pub(super) store: Store,
+    /// How suggested commands name it.
+    pub(super) locator: Locator,
+}
+
+/// Why a link is compared. Unlike a restore, a repair leaves held messages that are only owed, and those that are
+/// being sent.
+#[derive(Debug)]
+pub(super) enum LinkPurpose {
+    Restore,
+    Repair,
+    /// The repair that an alert asks for.
+    ReportedRepair(ScheduledScope),
 }
 
 /// What the schedules of a link expect the inbox to have.
@@ -85,6 +97,14 @@ pub(super) struct Comparison {
 }
 
 impl Link {
+    pub(super) const fn is_repair(&self) -> bool {
+        !matches!(self.purpose, LinkPurpose::Restore)
+    }
+
+    pub(super) const fn scheduled(&self) -> Option<&ScheduledScope> {
+        if let LinkPurpose::ReportedRepair(scope) = &self.purpose { Some(scope) } else { None }
+    }
+
     /// Also finds both sides, and reads the producer's clock.
     pub(super) async fn start(&self) -> Result<Reconciliation, RestoreError> {
         // The survey applies the types, since it must also see what they leave out.
@@ -103,19 +123,21 @@ impl Link {
             aggregate_types: self.filter.aggregate_types.clone(),
         };
         let names = self.setting_names();
-        let started = Reconciliation::start_described(&self.producer, &self.consumer, scope, description, names).await;
+        let started =
+            Reconciliation::start_described(&self.producer.store, &self.consumer.store, scope, description, names)
+                .await;
 
         let mut reconciliation = started.map_err(|error| self.failed(&error))?.observing_older();
         if let Some(histories) = &self.histories {
             reconciliation = reconciliation.of_histories(histories.clone());
         }
-        Ok(if self.is_repair { reconciliation.observing_holds() } else { reconciliation })
+        Ok(if self.is_repair() { reconciliation.observing_holds() } else { reconciliation })
     }
 
     /// Call it before a comparison, which then shows whether an awaited message has arrived since.
     pub(super) async fn read_waits(&mut self) -> Result<(), RestoreError> {
         if self.has_inbox {
-            let waits = Box::pin(Waits::read(&self.producer, &self.consumer, &self.source)).await;
+            let waits = Box::pin(Waits::read(&self.producer.store, &self.consumer.store, &self.source)).await;
             self.waits = Arc::new(waits.map_err(|error| self.failed(&error))?);
         }
         Ok(())
@@ -123,13 +145,13 @@ impl Link {
 
     /// Whatever the schedules cover, an aggregate that waits needs all of its messages.
     fn is_in_scope(&self, message: &Written) -> bool {
-        self.scheduled.as_ref().is_none_or(|scope| scope.includes(message))
+        self.scheduled().is_none_or(|scope| scope.includes(message))
             || self.waits.get(message).is_some()
             || self.waits.aggregates().contains(&message.aggregate_id) && self.waits.shows_meant(message)
     }
 
     pub(super) fn questions(&self, survey: &Survey) -> Vec<Question> {
-        survey.questions(&self.syntax, &self.producer_locator)
+        survey.questions(&self.syntax, &self.producer.locator)
     }
 
     /// Returns whether there may be more.
@@ -166,7 +188,7 @@ impl Link {
             return Ok(ids.into_iter().map(|id| (id, None)).collect());
         }
         let query = sqlx::query_file!("src/restore/sql/received_types.sql", self.source, &ids);
-        let types = query.map(|row| (row.id, row.aggregate_type)).fetch_all(self.consumer.executor()).await;
+        let types = query.map(|row| (row.id, row.aggregate_type)).fetch_all(self.consumer.store.executor()).await;
         types.map_err(failed("read the types of received messages")).map_err(at(&self.subject))
     }
 
@@ -179,7 +201,7 @@ impl Link {
         let mut reconciliation = self.start().await?;
         let expectation = reconciliation.expectation().clone();
         let mut survey = Survey::new(&self.filter, expectation, Arc::clone(&self.waits), began_at);
-        survey.judges_only_sent = self.is_repair;
+        survey.judges_only_sent = self.is_repair();
         survey.expect_event_types(&reconciliation.listed_event_types());
         let discards = reconciliation.past_discards().clone();
 
@@ -187,7 +209,7 @@ impl Link {
         let mut once_discarded = BTreeMap::<_, u64>::new();
         let mut observe = |observation: Observation<'_>| {
             let Observation { message, standing } = observation;
-            let is_lost = matches!(standing, Standing::Absent { is_owed: false, .. });
+            let is_lost = matches!(standing, MessageStanding::Absent { is_owed: false, .. });
             if is_lost && discards.includes(message) && !survey.expectation().intent(message).is_excluded() {
                 *once_discarded.entry(unversioned(&message.event_type).to_owned()).or_default() += 1;
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::error::{RestoreError, at};
-use super::link::Link;
+use super::link::{Link, LinkEnd, LinkPurpose};
 use super::local::{self, Local};
 use super::report::{Decision, Kind, Topic, listed};
 use super::request::{Filter, Peer, Request};
@@ -92,17 +92,14 @@ fn inbound(request: &Request, peer: &Peer, (store, source): (&Store, &str), loca
         peer: peer.name.clone(),
         syntax: Syntax::KeysOf(format!("--producer {}{choice}", peer.name)),
         local: index,
-        producer: store.clone(),
-        consumer: inbox.store.clone(),
-        producer_locator: peer.locator.clone(),
-        consumer_locator: inbox.locator.clone(),
+        producer: LinkEnd { store: store.clone(), locator: peer.locator.clone() },
+        consumer: LinkEnd { store: inbox.store.clone(), locator: inbox.locator.clone() },
         has_inbox: true,
         source: source.to_owned(),
         marks_name: None,
         filter: peer.filter.clone(),
         file: peer.file.clone(),
-        is_repair: false,
-        scheduled: None,
+        purpose: LinkPurpose::Restore,
         histories: None,
         excluded_before: peer.excluded_before,
         overrides: request.overrides,
@@ -168,21 +165,18 @@ pub(super) async fn consumers(request: &Request, locals: &[Local]) -> Result<Vec
         let schema = inspect::surroundings(&store).await.map_err(at(&subject))?.schema;
 
         links.push(Link {
-            producer_locator: outbox.locator.clone(),
-            consumer_locator: Locator { schema, ..peer.locator.clone() },
             has_inbox: inbox::is_inbox(&store).await.map_err(at(&subject))?,
             subject,
             peer: peer.name.clone(),
             syntax: Syntax::KeysOf(format!("--consumer {}", peer.name)),
             local: index,
-            producer: outbox.store.clone(),
-            consumer: store,
+            producer: LinkEnd { store: outbox.store.clone(), locator: outbox.locator.clone() },
+            consumer: LinkEnd { store, locator: Locator { schema, ..peer.locator.clone() } },
             source: peer.source.clone().unwrap_or_else(|| outbox.report.source.clone()),
             marks_name: peer.marks_name.clone(),
             filter: peer.filter.clone(),
             file: peer.file.clone(),
-            is_repair: false,
-            scheduled: None,
+            purpose: LinkPurpose::Restore,
             histories: None,
             excluded_before: peer.excluded_before,
             overrides: request.overrides,

@@ -22,7 +22,7 @@ use tracing::info;
 
 use super::backfill::{Backfill, Extent};
 use super::error::{RestoreError, at};
-use super::link::{Comparison, Link};
+use super::link::{Comparison, Link, LinkPurpose};
 use super::local::Local;
 use super::report::{BackfillReport, Decision, Topic};
 use super::request::{Mandate, Request};
@@ -30,7 +30,7 @@ use super::syntax::Syntax;
 use super::{Restore, decisions, peers, reported, waits};
 use crate::inbox::restores;
 use crate::reconcile::absent::awaited_counts;
-use crate::reconcile::{Difference, Kind, Observation, Reason, Standing};
+use crate::reconcile::{Difference, Kind, MessageStanding, Observation, Reason};
 use crate::resend::Wait;
 use crate::resend::records::Resend;
 
@@ -111,7 +111,7 @@ impl Repair {
 
         let mut backfills = Vec::new();
         for link in peers::producers(&request, &locals).await? {
-            let mut link = Link { syntax: Syntax::Options, is_repair: true, ..link };
+            let mut link = Link { syntax: Syntax::Options, purpose: LinkPurpose::Repair, ..link };
             reported::adopt_fixed_start(&mut link, declared_inbox).await?;
             backfills.push(if only_reported {
                 Box::pin(plan_reported(link, &locals[0], declared_inbox, stop)).await?
@@ -140,7 +140,7 @@ impl Repair {
     /// Whether it has planned only the reported aggregates, although a new server may have lost others too.
     pub(crate) fn needs_second_pass(&self) -> bool {
         self.restore.backfills.iter().any(|Backfill { link, .. }| {
-            link.histories.is_some() && link.scheduled.as_ref().is_some_and(|scope| scope.has_unseen_server)
+            link.histories.is_some() && link.scheduled().is_some_and(|scope| scope.has_unseen_server)
         })
     }
 
@@ -348,7 +348,7 @@ fn ensure_no_wait(backfill: &Backfill) -> Result<(), RestoreError> {
     }
     Err(at(&backfill.link.subject)(format!(
         "its database has a new server and may have lost commits, so its direct route waits: {}",
-        decisions::restore_advice(&backfill.link.consumer_locator)
+        decisions::restore_advice(&backfill.link.consumer.locator)
     )))
 }
 
@@ -360,7 +360,9 @@ async fn first_missing(backfill: &Backfill, stop: &CancellationToken) -> Result<
 
     while room > 0 {
         let list = |observation: Observation<'_>| {
-            let Observation { message, standing: Standing::Absent { is_overtaken, .. } } = observation else { return };
+            let Observation { message, standing: MessageStanding::Absent { is_overtaken, .. } } = observation else {
+                return;
+            };
             if room == 0 || !is_selected(observation) || !survey.may_be_lost(message) {
                 return;
             }

@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use tokio_util::sync::CancellationToken;
 
 use super::error::{RestoreError, at};
-use super::link::{Link, ScheduledScope};
+use super::link::{Link, LinkPurpose, ScheduledScope};
 use crate::message::MessageId;
 use crate::reconcile::pair::Stores;
 use crate::reconcile::reported::{Reported, precedents, reported};
-use crate::reconcile::{Coverage, Histories, Kind, Observation, Reconciliation, Selection, Standing};
+use crate::reconcile::{ComparedMessages, Coverage, Histories, Kind, MessageStanding, Observation, Reconciliation};
 
 /// What differs among some messages.
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub(super) async fn narrow(
     for coverage in &mut coverages {
         prefer_options(coverage, link);
     }
-    link.scheduled = Some(ScheduledScope { coverages, has_unseen_server });
+    link.purpose = LinkPurpose::ReportedRepair(ScheduledScope { coverages, has_unseen_server });
 
     if let Some(selection) = possibly_missing {
         link.read_waits().await?;
@@ -51,9 +51,9 @@ pub(super) async fn adopt_fixed_start(link: &mut Link, declared_inbox: Option<&s
 }
 
 async fn schedules(link: &Link, declared_inbox: Option<&str>) -> Result<Reported, RestoreError> {
-    let stores = Stores { producer: link.producer.clone(), consumer: link.consumer.clone() };
+    let stores = Stores { producer: link.producer.store.clone(), consumer: link.consumer.store.clone() };
     let sighting = stores.look(declared_inbox).await.map_err(|error| link.failed(&error))?;
-    reported(&link.producer, &sighting).await.map_err(at(&link.subject))
+    reported(&link.producer.store, &sighting).await.map_err(at(&link.subject))
 }
 
 /// Each type that the operator gives replaces the schedule's. The link applies a start that all schedules share.
@@ -72,7 +72,7 @@ fn prefer_options(coverage: &mut Coverage, link: &Link) {
 
 async fn choose_histories(
     link: &Link,
-    possibly_missing: Selection,
+    possibly_missing: ComparedMessages,
     stop: &CancellationToken,
 ) -> Result<Histories, RestoreError> {
     let reported = differing(link, link.start().await?.selecting(possibly_missing), stop).await?;
@@ -83,7 +83,7 @@ async fn choose_histories(
     // A precedent must be older than all that is missing. But the oldest absent message may be another consumer's.
     let first_ids = [reported.first_absent_id, in_histories.first_absent_id].map(|id| id.unwrap_or(MessageId::MAX));
     for first_id in BTreeSet::from(first_ids) {
-        let received = precedents(&link.consumer, &link.source, first_id).await;
+        let received = precedents(&link.consumer.store, &link.source, first_id).await;
         histories.precedents.extend(received.map_err(at(&link.subject))?);
     }
     Ok(histories)
@@ -99,7 +99,10 @@ async fn differing(
 
     loop {
         let note_absent = |Observation { message, standing }: Observation<'_>| {
-            let is_absent = matches!(standing, Standing::Absent { .. } | Standing::Held | Standing::LostBehindHeld);
+            let is_absent = matches!(
+                standing,
+                MessageStanding::Absent { .. } | MessageStanding::Held | MessageStanding::LostBehindHeld
+            );
             if is_absent && !expectation.intent(message).is_excluded() {
                 found.aggregates.insert(message.aggregate_id.clone());
                 found.first_absent_id = Some(found.first_absent_id.map_or(message.id, |id| id.min(message.id)));

@@ -17,7 +17,7 @@ use crate::message::MessageId;
 use crate::model::event_type::{covers, unversioned};
 use crate::model::locator::Locator;
 use crate::reconcile::waits::{Awaited, Waits};
-use crate::reconcile::{Expectation, Intent, Observation, Standing, UNRECORDED, Written, reaches};
+use crate::reconcile::{Expectation, Intent, MessageStanding, Observation, UNRECORDED, Written, reaches};
 use crate::transport::Kind;
 use crate::transport::inbox::members;
 
@@ -158,7 +158,9 @@ impl Survey {
 
         let stream = self.stream(message);
         self.order.add(Observation { message, standing }, &stream, &self.waits);
-        if matches!(standing, Standing::Received | Standing::OlderReceived) && self.waits.get(message).is_some() {
+        if matches!(standing, MessageStanding::Received | MessageStanding::OlderReceived)
+            && self.waits.get(message).is_some()
+        {
             self.arrived.insert(message.id);
         }
 
@@ -172,10 +174,10 @@ impl Survey {
         let may_be_lost = self.may_be_lost(message);
 
         match standing {
-            Standing::Unsent if may_be_lost && stream.has_wanted_type && self.may_have_arrived(message) => {
+            MessageStanding::Unsent if may_be_lost && stream.has_wanted_type && self.may_have_arrived(message) => {
                 *self.unsent.entry(stream.aggregate_type).or_default() += 1;
             }
-            Standing::Received => {
+            MessageStanding::Received => {
                 self.heard.entry(stream.destination.clone()).or_default().insert(stream.aggregate_type.clone());
                 self.last_received = self.last_received.max(message.done_at);
                 let counts = self.streams.entry(stream).or_default();
@@ -183,7 +185,7 @@ impl Survey {
                 counts.first_received =
                     earlier(counts.first_received, message.done_at.map(|sent| (sent, message.created_at)));
             }
-            Standing::Absent { is_overtaken, is_owed, other_source } if may_be_lost => {
+            MessageStanding::Absent { is_overtaken, is_owed, other_source } if may_be_lost => {
                 let counts = self.streams.entry(stream).or_default();
                 if is_owed {
                     counts.owed += 1;
@@ -203,18 +205,20 @@ impl Survey {
                 counts.overtaken += u64::from(is_overtaken && !waits);
                 counts.other_source = counts.other_source.take().or_else(|| other_source.map(str::to_owned));
             }
-            Standing::Held => self.streams.entry(stream).or_default().held += 1,
-            Standing::LostBehindHeld if may_be_lost => self.streams.entry(stream).or_default().lost_behind_held += 1,
-            Standing::Erased => self.streams.entry(stream).or_default().erased += 1,
-            Standing::Discarded => {
+            MessageStanding::Held => self.streams.entry(stream).or_default().held += 1,
+            MessageStanding::LostBehindHeld if may_be_lost => {
+                self.streams.entry(stream).or_default().lost_behind_held += 1
+            }
+            MessageStanding::Erased => self.streams.entry(stream).or_default().erased += 1,
+            MessageStanding::Discarded => {
                 self.discarded.insert((stream, unversioned(&message.event_type).to_owned()));
             }
-            Standing::Unsent
-            | Standing::Absent { .. }
-            | Standing::LostBehindHeld
-            | Standing::Excluded
-            | Standing::OlderReceived
-            | Standing::OlderAbsent => {}
+            MessageStanding::Unsent
+            | MessageStanding::Absent { .. }
+            | MessageStanding::LostBehindHeld
+            | MessageStanding::Excluded
+            | MessageStanding::OlderReceived
+            | MessageStanding::OlderAbsent => {}
         }
     }
 
@@ -555,7 +559,7 @@ impl Survey {
 /// Whether the consumer was reading by the time of this absent message. If it has the message under another source,
 /// it is from before a change of source.
 fn had_joined(waits: &Waits, Observation { message, standing }: Observation<'_>) -> bool {
-    waits.had_joined(message) && !matches!(standing, Standing::Absent { other_source: Some(_), .. })
+    waits.had_joined(message) && !matches!(standing, MessageStanding::Absent { other_source: Some(_), .. })
 }
 
 fn precise(time: DateTime<Utc>) -> String {

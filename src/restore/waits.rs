@@ -40,7 +40,7 @@ pub(super) fn of_result(backfill: &Backfill) -> Vec<Decision> {
     let unsent = named(&still_awaited(AtProducer::Unsent)).map(|named| {
         let text = format!(
             "it waits for {named}, which the producer has not recorded as sent: see {}, and repeat this command",
-            link.producer_locator.command("status")
+            link.producer.locator.command("status")
         );
         Decision::new(Topic::Missing, &link.subject, text)
     });
@@ -81,6 +81,6 @@ fn stop_waiting(link: &Link, awaited: &[(MessageId, &Awaited)]) -> String {
     let words: Vec<_> =
         separator.into_iter().chain(aggregates.iter().take(MAX_NAMED).map(|id| shell_word(id))).collect();
 
-    let command = link.consumer_locator.command(&format!("stop-waiting --reason TEXT {}", words.join(" ")));
+    let command = link.consumer.locator.command(&format!("stop-waiting --reason TEXT {}", words.join(" ")));
     if aggregates.len() > MAX_NAMED { format!("{command} for the first {MAX_NAMED} aggregates") } else { command }
 }

@@ -29,7 +29,7 @@ const MISMATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What has to change before a part can start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum StartupCause {
     /// The options or the environment.
     Usage,
     /// The database is unavailable.
@@ -47,7 +47,7 @@ pub(crate) struct DatabaseChecks {
     /// The outbox or inbox, and its source.
     pub(crate) opened: Option<(Store, String)>,
     /// Set if the only check is a problem that has prevented the others.
-    pub(super) refusal: Option<Cause>,
+    pub(super) refusal: Option<StartupCause>,
     /// A query has failed, which is among the problems.
     pub(super) is_unavailable: bool,
     /// A newer program has migrated it, which this one cannot use.
@@ -55,7 +55,7 @@ pub(crate) struct DatabaseChecks {
 }
 
 impl DatabaseChecks {
-    fn refused(problem: Check, cause: Cause) -> Self {
+    fn refused(problem: Check, cause: StartupCause) -> Self {
         Self { checks: vec![problem], refusal: Some(cause), ..Self::default() }
     }
 }
@@ -154,7 +154,7 @@ impl Setup {
             Ok(store) => store,
             Err(error) => {
                 let is_bad_url = matches!(error, StoreError::Url | StoreError::UrlProtection(_));
-                let cause = if is_bad_url { Cause::Usage } else { Cause::Database };
+                let cause = if is_bad_url { StartupCause::Usage } else { StartupCause::Database };
                 return DatabaseChecks::refused(problem("connection", &error), cause);
             }
         };
@@ -361,14 +361,14 @@ impl Setup {
 
     /// Whether the program's options are meant for an inbox where there is an outbox, or the reverse. That is no
     /// usage error while the schema is still to be migrated. A failed query is left to the other checks.
-    async fn mismatch_of_options(&self, store: &Store) -> Option<(String, Cause)> {
+    async fn mismatch_of_options(&self, store: &Store) -> Option<(String, StartupCause)> {
         // A diversion is never left to a timeout.
         let finding = match self.diversion(store).await {
             Some(finding) => finding,
             None => timeout(MISMATCH_TIMEOUT, Box::pin(self.misplaced_option(store))).await.ok()??,
         };
         let is_migrated = timeout(MISMATCH_TIMEOUT, schema::check_schema(store)).await.is_ok_and(|it| it.is_ok());
-        Some((finding, if is_migrated { Cause::Usage } else { Cause::OutdatedSchema }))
+        Some((finding, if is_migrated { StartupCause::Usage } else { StartupCause::OutdatedSchema }))
     }
 
     /// Whether `--to` would take messages away from real consumers (P1).
@@ -413,9 +413,9 @@ impl Setup {
 }
 
 /// Fails unless the schema is what the service's `migrate` would have made of it.
-async fn mismatch_of_service(part: &ServicePart, store: &Store) -> Result<(), (String, Cause)> {
+async fn mismatch_of_service(part: &ServicePart, store: &Store) -> Result<(), (String, StartupCause)> {
     let name = part.name();
-    let unavailable = |error: StoreError| (error.to_string(), Cause::Database);
+    let unavailable = |error: StoreError| (error.to_string(), StartupCause::Database);
 
     let schema = &part.schema;
     let command = if part.is_inbox {
@@ -424,20 +424,23 @@ async fn mismatch_of_service(part: &ServicePart, store: &Store) -> Result<(), (S
         "`outbox migrate`".to_owned()
     };
     schema::check_schema(store).await.map_err(|error| match error {
-        SchemaError::Query(_) => (format!("{name}: {error}"), Cause::Database),
-        SchemaError::Newer { .. } => (format!("{name}: {error}"), Cause::Other),
-        SchemaError::Unmigrated => {
-            (format!("{name} is not installed: run {command}, or call `Service::migrate`"), Cause::OutdatedSchema)
+        SchemaError::Query(_) => (format!("{name}: {error}"), StartupCause::Database),
+        SchemaError::Newer { .. } => (format!("{name}: {error}"), StartupCause::Other),
+        SchemaError::Unmigrated => (
+            format!("{name} is not installed: run {command}, or call `Service::migrate`"),
+            StartupCause::OutdatedSchema,
+        ),
+        SchemaError::Older { .. } => {
+            (format!("{name}: {error}, or call `Service::migrate`"), StartupCause::OutdatedSchema)
         }
-        SchemaError::Older { .. } => (format!("{name}: {error}, or call `Service::migrate`"), Cause::OutdatedSchema),
     })?;
 
     match (inbox::is_inbox(store).await.map_err(unavailable)?, part.is_inbox) {
         (true, false) => {
-            return Err((format!("{name} is an inbox: give the outbox a schema of its own"), Cause::Other));
+            return Err((format!("{name} is an inbox: give the outbox a schema of its own"), StartupCause::Other));
         }
         (false, true) => {
-            return Err((format!("{name} is an outbox: give the inbox a schema of its own"), Cause::Other));
+            return Err((format!("{name} is an outbox: give the inbox a schema of its own"), StartupCause::Other));
         }
         _ => {}
     }
@@ -448,5 +451,5 @@ async fn mismatch_of_service(part: &ServicePart, store: &Store) -> Result<(), (S
         "{name} does not require outbox_apply for `{own}`: call `migrate`, or add the type to `require-apply-for` in \
          outbox.toml and run `outbox migrate`"
     );
-    Err((finding, Cause::OutdatedSchema))
+    Err((finding, StartupCause::OutdatedSchema))
 }

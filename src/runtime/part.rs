@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 
-use super::checks::Cause;
+use super::checks::StartupCause;
 use super::host::ServicePart;
 use super::receivers::{self, Receiver};
 use super::setup::{DeliveryTarget, Setup};
@@ -79,11 +79,11 @@ impl Part {
         opened: Opened,
         handler: Option<Box<dyn AnyClient>>,
     ) -> Result<Self, StartupFailed> {
-        let bad_usage = |error: String| StartupFailed::because(Cause::Usage, &error);
+        let bad_usage = |error: String| StartupFailed::because(StartupCause::Usage, &error);
         let Opened { store, source } = &opened;
         if let Some(listing) = &setup.listing {
             let recorded = services::record(store, &listing.service).await;
-            recorded.map_err(|error| StartupFailed::because(Cause::Database, &error))?;
+            recorded.map_err(|error| StartupFailed::because(StartupCause::Database, &error))?;
         }
 
         let lines = if let Some(DeliveryTarget::Lines(to)) = &setup.target {
@@ -94,7 +94,7 @@ impl Part {
         let mut clients = Vec::from_iter(lines.clone().map(|lines| Box::new(lines) as Box<dyn AnyClient>));
         if let Some(transports) = &setup.transports {
             let opening = transports.open_each(source, store).await;
-            clients.extend(opening.map_err(|error| StartupFailed::because(Cause::Other, &error))?);
+            clients.extend(opening.map_err(|error| StartupFailed::because(StartupCause::Other, &error))?);
         }
         clients.extend(handler);
         let has_clients = !clients.is_empty();
@@ -183,9 +183,10 @@ async fn dispatcher(
     source: &str,
     config: DispatcherConfig,
 ) -> Result<Dispatcher<Clients>, StartupFailed> {
-    let left_types = setup.left_types(store).await.map_err(|error| StartupFailed::because(Cause::Database, &error))?;
+    let left_types =
+        setup.left_types(store).await.map_err(|error| StartupFailed::because(StartupCause::Database, &error))?;
     let dispatcher = Dispatcher::new(store.clone(), clients.clone(), config)
-        .map_err(|error| StartupFailed::because(Cause::Usage, &error))?
+        .map_err(|error| StartupFailed::because(StartupCause::Usage, &error))?
         .with_inboxes(clients.find())
         .sending_as(Sender { source: Some(source.to_owned()), addresses: setup.destination_addresses() })
         .sharing_outbox(left_types)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::checks::{Cause, problems};
+use super::checks::{StartupCause, problems};
 use super::protection::protection_checks;
 use super::setup::{DeliveryTarget, Setup};
 use crate::display::sentence::safe;
@@ -27,11 +27,11 @@ const REPORT_EVERY: Duration = Duration::from_mins(1);
 pub(crate) struct StartupFailed {
     /// Each is a sentence that names the remedy.
     pub(crate) problems: Vec<String>,
-    pub(crate) cause: Cause,
+    pub(crate) cause: StartupCause,
 }
 
 impl StartupFailed {
-    pub(super) fn because(cause: Cause, problem: &impl ToString) -> Self {
+    pub(super) fn because(cause: StartupCause, problem: &impl ToString) -> Self {
         Self { problems: vec![problem.to_string()], cause }
     }
 }
@@ -47,9 +47,9 @@ impl Opened {
     async fn after_checks(setup: &Setup, store: Store, checks: &[Check]) -> Result<Self, StartupFailed> {
         let source = match &setup.source {
             Some(source) => source.clone(),
-            None => {
-                schema::own_source(&store).await.map_err(|error| StartupFailed::because(Cause::Database, &error))?
-            }
+            None => schema::own_source(&store)
+                .await
+                .map_err(|error| StartupFailed::because(StartupCause::Database, &error))?,
         };
 
         setup.host.warn_of(checks);
@@ -67,8 +67,9 @@ pub(crate) async fn if_all_is_well(setup: &Setup) -> Result<Opened, StartupFaile
         return Opened::after_checks(setup, store, &checked.checks).await;
     }
 
-    let usage_errors = problems(&setup.check_settings()).len() + usize::from(checked.refusal == Some(Cause::Usage));
-    let cause = if found.len() == usage_errors { Cause::Usage } else { Cause::Other };
+    let usage_errors =
+        problems(&setup.check_settings()).len() + usize::from(checked.refusal == Some(StartupCause::Usage));
+    let cause = if found.len() == usage_errors { StartupCause::Usage } else { StartupCause::Other };
     Err(StartupFailed { problems: found, cause })
 }
 
@@ -88,7 +89,8 @@ pub(crate) async fn once(setup: &Setup) -> Result<Opened, StartupFailed> {
     if let (Some(part), None, Some(first)) = (setup.host.service(), checked.refusal, found.first_mut()) {
         *first = format!("{}: {first}", part.name());
     }
-    let cause = if checked.is_unavailable { Cause::Database } else { checked.refusal.unwrap_or(Cause::Other) };
+    let cause =
+        if checked.is_unavailable { StartupCause::Database } else { checked.refusal.unwrap_or(StartupCause::Other) };
     Err(StartupFailed { problems: found, cause })
 }
 
@@ -96,11 +98,11 @@ pub(crate) async fn once(setup: &Setup) -> Result<Opened, StartupFailed> {
 pub(crate) async fn with_retries(setup: &Setup, waiting: &mut Waiting<'_>) -> Result<Opened, StartupFailed> {
     // Permanent errors come first. The stored source is not known yet, so any valid name stands in.
     if let Some(DeliveryTarget::Lines(to)) = &setup.target {
-        to.open().map_err(|error| StartupFailed::because(Cause::Usage, &error))?;
+        to.open().map_err(|error| StartupFailed::because(StartupCause::Usage, &error))?;
     }
     if let Some(transports) = &setup.transports {
         let validated = transports.validate(setup.source.as_deref().unwrap_or("outbox")).await;
-        validated.map_err(|error| StartupFailed::because(Cause::Other, &error))?;
+        validated.map_err(|error| StartupFailed::because(StartupCause::Other, &error))?;
     }
 
     let mut tries = 0;
@@ -114,8 +116,8 @@ pub(crate) async fn with_retries(setup: &Setup, waiting: &mut Waiting<'_>) -> Re
                 let checks = [setup.check_settings(), checked.checks].concat();
                 return Opened::after_checks(setup, store, &checks).await;
             }
-            _ if checked.is_newer || checked.refusal == Some(Cause::Usage) => {
-                return Err(StartupFailed { problems: found, cause: checked.refusal.unwrap_or(Cause::Other) });
+            _ if checked.is_newer || checked.refusal == Some(StartupCause::Usage) => {
+                return Err(StartupFailed { problems: found, cause: checked.refusal.unwrap_or(StartupCause::Other) });
             }
             (opened, problem) => {
                 waiting.on(Some(problem.map_or("the database is not responding", String::as_str)));

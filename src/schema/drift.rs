@@ -12,8 +12,8 @@ use crate::store::error::query_by;
 use crate::without_inbox;
 
 mod compare;
+pub(crate) mod fix;
 pub(crate) mod object;
-pub(crate) mod repair;
 
 /// Fixes the settings that change how PostgreSQL prints and reads DDL, and limits lock waits.
 pub(super) const SETTINGS: &str = "SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO'; \
@@ -107,7 +107,7 @@ async fn compare_contents(
         ("row", _) if name == "outbox_identity" => (
             table.is_readable,
             format!("SELECT NOT EXISTS (SELECT FROM {name})"),
-            Drift::repairable(
+            Drift::fixable(
                 format!("the row of {name} is missing (restored with the last audited source, or else the default)"),
                 RESTORE_SOURCE,
             ),
@@ -115,10 +115,10 @@ async fn compare_contents(
         ("row", _) => (
             table.is_readable,
             format!("SELECT NOT EXISTS (SELECT FROM {name})"),
-            Drift::repairable(format!("the row of {name} is missing"), object.definition),
+            Drift::fixable(format!("the row of {name} is missing"), object.definition),
         ),
         ("sequence", Some(sequence)) => {
-            let repair = if name == "outbox" {
+            let fix = if name == "outbox" {
                 // Purged messages may have had higher ids than any in the table.
                 "SELECT outbox_recover()".to_owned()
             } else {
@@ -129,7 +129,7 @@ async fn compare_contents(
                  FROM {sequence}"
             );
             let fault = format!("sequence {sequence} is behind the highest id in {name}");
-            (table.may_read_ids, query, Drift::repairable(fault, repair))
+            (table.may_read_ids, query, Drift::fixable(fault, fix))
         }
         _ => return Ok(()),
     };

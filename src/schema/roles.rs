@@ -247,20 +247,20 @@ async fn grant_without_revoking(pool: &PgPool, prefix: &RolePrefix, set: RoleSet
 /// Where a login stands with one of the roles.
 #[cfg(feature = "config-file")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum RoleStanding {
     NoLogin,
     NotMember,
     Member,
 }
 
 #[cfg(feature = "config-file")]
-pub(crate) async fn standing(store: &crate::store::Store, role: &str, login: &str) -> Result<Standing, RolesError> {
+pub(crate) async fn standing(store: &crate::store::Store, role: &str, login: &str) -> Result<RoleStanding, RolesError> {
     let query = sqlx::query_file!("src/schema/sql/has_membership.sql", role, login);
     let found = query.fetch_one(store.executor()).await.map_err(failed("search for the roles"))?;
     Ok(match (found.has_login, found.is_member) {
-        (false, _) => Standing::NoLogin,
-        (true, false) => Standing::NotMember,
-        (true, true) => Standing::Member,
+        (false, _) => RoleStanding::NoLogin,
+        (true, false) => RoleStanding::NotMember,
+        (true, true) => RoleStanding::Member,
     })
 }
 

@@ -18,7 +18,7 @@ use crate::inbox::handler::remote::RemoteFunction;
 use crate::model::config::MAX_LONG_LEASE;
 use crate::publisher::Publisher as _;
 use crate::reconcile::pair::Verdict;
-use crate::runtime::checks::Cause;
+use crate::runtime::checks::StartupCause;
 use crate::runtime::part::Part;
 use crate::runtime::reconciler::Reconciler;
 use crate::runtime::setup::Setup;
@@ -219,9 +219,9 @@ fn warn_of_doubts(verdict: &Verdict) {
 
 fn not_started(failure: StartupFailed) -> Error {
     let kind = match failure.cause {
-        Cause::Database => ErrorKind::Database,
-        Cause::OutdatedSchema => ErrorKind::OutdatedSchema,
-        Cause::Usage | Cause::Other => ErrorKind::Configuration,
+        StartupCause::Database => ErrorKind::Database,
+        StartupCause::OutdatedSchema => ErrorKind::OutdatedSchema,
+        StartupCause::Usage | StartupCause::Other => ErrorKind::Configuration,
     };
     kind.because(failure)
 }

@@ -25,7 +25,7 @@ use crate::store::Login;
 use crate::system::file::{self, File};
 use crate::system::overlay::overlay;
 use crate::system::reconciling::{self, Scheduling};
-use crate::system::settings::{Setting, Settings};
+use crate::system::settings::Settings;
 use crate::system::{Link, Part, System, findings};
 use crate::transport::{Kind, Transports};
 
@@ -325,24 +325,7 @@ fn setup(
         }
     }
 
-    // Without their keys, the variables of what it does not use need no value.
-    let own_part = part.changed(|settings| {
-        let is_unused = |key: &str| match key {
-            "queue-url" | "visibility-timeout" => !receives,
-            "route" | "listen" => true,
-            _ => key.starts_with("kafka-") || key.starts_with("webhook"),
-        };
-        settings.retain(|key, _| !is_unused(key));
-
-        settings.insert("embedded-handler".to_owned(), Setting::new(vec!["true".to_owned()]));
-        for DeclaredRoute { aggregate_type, destination } in routes {
-            let (key, value) = match aggregate_type {
-                Some(name) => ("route", format!("{name}={destination}")),
-                None => ("queue-url", destination.clone()),
-            };
-            settings.entry(key.to_owned()).or_default().values.push(value);
-        }
-    });
+    let own_part = part.in_service(routes.iter().copied().cloned().collect(), receives);
     let setup = system.job(&own_part).map_err(|error| safe(&error.to_string()))?.setup;
 
     let config = service.changes.applied_to(setup.config.clone());

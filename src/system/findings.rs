@@ -12,7 +12,7 @@ use crate::model::event_type::unversioned;
 use crate::options::usage::BadUsage;
 use crate::publisher::Destination;
 use crate::reconcile::progress::FULL_INTERVAL;
-use crate::runtime::checks::{Cause, problems};
+use crate::runtime::checks::{StartupCause, problems};
 use crate::runtime::overtaking::{self, Way};
 use crate::runtime::start::StartupFailed;
 use crate::store::Store;
@@ -40,7 +40,7 @@ pub(crate) fn of_file(system: &System) -> Vec<Check> {
 /// Fails if the file alone proves a mistake of the selected parts.
 pub(crate) fn ensure_no_problem(system: &System) -> Result<(), StartupFailed> {
     let problems = problems(&of_file(system));
-    if problems.is_empty() { Ok(()) } else { Err(StartupFailed { problems, cause: Cause::Usage }) }
+    if problems.is_empty() { Ok(()) } else { Err(StartupFailed { problems, cause: StartupCause::Usage }) }
 }
 
 /// A problem for each outbox that reaches one inbox by several ways, if either is selected.

@@ -83,10 +83,10 @@ pub(crate) async fn check_place(store: &Store, allows_another: bool) -> anyhow::
     Ok(surroundings)
 }
 
-/// What was repaired and what was not. The migrations are applied, so a locked table must not fail a deployment here.
-pub(crate) async fn repair(store: &Store) -> (Vec<String>, Vec<String>) {
-    match schema::repair(store).await {
-        Ok(repairs) => (repairs.repaired, repairs.remaining),
+/// What was fixed and what was not. The migrations are applied, so a locked table must not fail a deployment here.
+pub(crate) async fn fix_drift(store: &Store) -> (Vec<String>, Vec<String>) {
+    match schema::fix_drift(store).await {
+        Ok(fixes) => (fixes.fixed, fixes.remaining),
         Err(error) => (Vec::new(), vec![format!("{error}; repeat `outbox migrate`")]),
     }
 }

@@ -9,7 +9,7 @@ use super::unused_keys::WrittenKey;
 use crate::input::values::{boolean, entries, words};
 use crate::options::database::DatabaseArgs;
 use crate::options::migrate::ALL_EVENT_TYPES;
-use crate::options::routing::{self, DeclaredRoute};
+use crate::options::routing::{self, DeclaredRoute, RoutingArgs};
 use crate::options::run::{Job, ReceiveArgs, RunArgs};
 use crate::options::usage::BadUsage;
 use crate::transport::inbox::{InboxName, members};
@@ -29,6 +29,8 @@ pub(crate) struct Part {
     pub(crate) inbox: Option<Inbox>,
     /// Whether the command works on it. The others are only its neighbours.
     pub(crate) is_selected: bool,
+    /// A Rust service runs it, so its settings have no routes, and `routes` are those that the service takes.
+    is_in_service: bool,
     settings: Settings,
     pub(super) keys: Vec<WrittenKey>,
 }
@@ -109,6 +111,7 @@ impl Part {
             routes: Vec::new(),
             inbox: None,
             is_selected: true,
+            is_in_service: false,
             settings: Settings::new(),
             keys: Vec::new(),
         }
@@ -120,7 +123,7 @@ impl Part {
         let routes = declared_routes(&settings, is_inbox);
         let database = services.named(&service, Some(&schema))?;
         let inbox = is_inbox.then(|| Inbox::new(&settings));
-        Ok(Self { service, schema, database, routes, inbox, is_selected, settings, keys })
+        Ok(Self { service, schema, database, routes, inbox, is_selected, is_in_service: false, settings, keys })
     }
 
     pub(crate) fn name(&self) -> String {
@@ -174,16 +177,36 @@ impl Part {
 
     /// What its own settings say of its job. [`System::job`](super::System::job) adds the rest.
     pub(super) fn job(&self) -> Result<Job, BadUsage> {
+        let embed = |routing: &mut RoutingArgs| {
+            if self.is_in_service {
+                routing.embed(&self.routes);
+            }
+        };
         let mut job = if self.has_receiver() {
-            self.options::<ReceiveArgs>()?.job(&self.database)?
+            let mut args = self.options::<ReceiveArgs>()?;
+            embed(args.routing());
+            args.job(&self.database)?
         } else {
-            self.options::<RunArgs>()?.job(&self.database)
+            let mut args = self.options::<RunArgs>()?;
+            embed(args.routing());
+            args.job(&self.database)
         };
 
         if self.is_inbox() && !self.has_setting("lease") {
             job.setup.config.fit_to_timeout();
         }
         Ok(job)
+    }
+
+    /// The same part as a Rust service runs it: with only these routes, and perhaps without its queues.
+    pub(crate) fn in_service(&self, routes: Vec<DeclaredRoute>, receives: bool) -> Self {
+        // Without their keys, the variables of what it does not use need no value.
+        let is_unused = |key: &str| match key {
+            "queue-url" | "visibility-timeout" => !receives,
+            "route" | "listen" => true,
+            _ => key.starts_with("kafka-") || key.starts_with("webhook"),
+        };
+        Self { routes, is_in_service: true, ..self.changed(|settings| settings.retain(|key, _| !is_unused(key))) }
     }
 
     /// The same part with other settings.

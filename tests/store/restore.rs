@@ -116,7 +116,7 @@ async fn a_restore_drifts_only_by_the_privileges_that_it_omits() {
             restore(&pg_dump, options, &from, &to);
             let repairs = to.store().await.repair().await.unwrap();
             assert_eq!(repairs.remaining.len(), options.len(), "{:?}", repairs.remaining);
-            for (findings, start) in [(repairs.repaired, "PUBLIC lacks"), (repairs.remaining, "every role may")] {
+            for (findings, start) in [(repairs.fixed, "PUBLIC lacks"), (repairs.remaining, "every role may")] {
                 assert_eq!(findings.is_empty(), options.is_empty(), "{findings:?}");
                 assert!(findings.iter().all(|finding| finding.starts_with(start)), "{findings:?}");
             }

@@ -74,6 +74,6 @@ async fn a_repair_restores_the_source_that_was_set() {
     let store = database.store().await;
     store.set_source(NewSource::Named("shop"), "ann", "why").await.unwrap();
     test_support::execute(&store, "DELETE FROM outbox_identity").await;
-    store.repair().await.unwrap();
+    store.fix_drift().await.unwrap();
     assert_eq!(store.source().await.unwrap(), "shop");
 }

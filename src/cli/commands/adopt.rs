@@ -11,7 +11,7 @@ use crate::display::text::{self, messages, one_line};
 use crate::input::values::{not_blank, pair};
 use crate::inspect;
 use crate::options::database::DatabaseArgs;
-use crate::runtime::checks::Cause;
+use crate::runtime::checks::StartupCause;
 use crate::runtime::start::StartupFailed;
 use crate::store::Store;
 use crate::transport::sqs::SqsPublisher;
@@ -186,7 +186,7 @@ pub(crate) async fn execute(args: AdoptArgs, database: &DatabaseArgs, output: Ou
     }
 
     let (Some(adoption), []) = (&plan.adoption, &findings.questions[..]) else {
-        bail!(StartupFailed { problems: findings.questions.clone(), cause: Cause::Other });
+        bail!(StartupFailed { problems: findings.questions.clone(), cause: StartupCause::Other });
     };
     if args.dry_run {
         if args.accept_refusals && !trial.refused.is_empty() {

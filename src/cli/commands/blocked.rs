@@ -98,7 +98,7 @@ struct Causes<'a> {
 
 /// The blocked aggregates of one cause.
 #[derive(Serialize)]
-pub(super) struct Cause {
+pub(super) struct CauseCount {
     #[serde(rename = "cause")]
     key: String,
     text: String,
@@ -117,12 +117,12 @@ pub(super) struct Cause {
 #[derive(Serialize)]
 struct DetailedCause<'a> {
     #[serde(flatten)]
-    cause: &'a Cause,
+    cause: &'a CauseCount,
     aggregates_by_event_type: BTreeMap<&'a str, u64>,
     sample_error: Option<&'a str>,
 }
 
-impl Cause {
+impl CauseCount {
     fn of(group: Group<'_>) -> Self {
         Self {
             key: group.first.cause.key(),
@@ -171,7 +171,7 @@ async fn print(
         blocked::count_waiting(&store, &mut found).await?;
     }
     if args.by_cause {
-        let causes: Vec<_> = blocked::group(&found).into_iter().map(Cause::of).collect();
+        let causes: Vec<_> = blocked::group(&found).into_iter().map(CauseCount::of).collect();
         let sample_ids: Vec<_> = causes.iter().map(|cause| cause.sample_id).collect();
         let samples = rows_by_id(&store, &sample_ids).await?;
 
@@ -248,7 +248,7 @@ async fn rows_by_id(store: &Store, ids: &[MessageId]) -> Result<HashMap<MessageI
 }
 
 fn detailed<'a>(
-    causes: &'a [Cause],
+    causes: &'a [CauseCount],
     heads: &'a [Blocked],
     samples: &'a HashMap<MessageId, Row>,
 ) -> Vec<DetailedCause<'a>> {
@@ -286,10 +286,10 @@ fn head<'a>(head: &'a Blocked, row: Option<&'a Row>, waiting: Option<&Waiting>, 
 }
 
 /// The causes of the heads that match, the largest first.
-pub(super) async fn causes(store: &Store, filter: &GateFilter) -> Result<Vec<Cause>, StoreError> {
+pub(super) async fn causes(store: &Store, filter: &GateFilter) -> Result<Vec<CauseCount>, StoreError> {
     let mut heads = blocked::select(store, filter, false).await?;
     blocked::count_waiting(store, &mut heads).await?;
-    Ok(blocked::group(&heads).into_iter().map(Cause::of).collect())
+    Ok(blocked::group(&heads).into_iter().map(CauseCount::of).collect())
 }
 
 fn heads_text(heads: &[Head<'_>], receipts: &Receipts, waits: Option<String>, next_after: Option<Cursor>) -> String {
@@ -332,7 +332,7 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, waits: Option<String>, ne
 }
 
 /// `causes` is not empty. `waits` explains those of them that are waits for a predecessor.
-pub(super) fn causes_text(causes: &[Cause], waits: Option<String>) -> String {
+pub(super) fn causes_text(causes: &[CauseCount], waits: Option<String>) -> String {
     let rows = causes.iter().map(|cause| {
         let states: Vec<_> = cause.states.iter().map(|(state, count)| format!("{count} {}", state.label())).collect();
         let why = error_cell(cause.kinds.needing_decision().map(|(kind, _)| kind), &cause.text, CAUSE_CHARS);
@@ -355,8 +355,8 @@ pub(super) fn causes_text(causes: &[Cause], waits: Option<String>) -> String {
 }
 
 /// The step for the largest cause whose gates need no decision. The others have their explanations.
-fn next_step(causes: &[Cause]) -> String {
-    let Some(Cause { key, states, .. }) = causes.iter().find(|cause| !cause.kinds.needs_decision()) else {
+fn next_step(causes: &[CauseCount]) -> String {
+    let Some(CauseCount { key, states, .. }) = causes.iter().find(|cause| !cause.kinds.needs_decision()) else {
         return format!("list one with `outbox blocked --cause {}`", causes[0].key);
     };
     let step = if states.contains_key(&HeadState::Scheduled) {

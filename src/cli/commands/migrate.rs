@@ -15,7 +15,7 @@ use crate::schema::role_prefix::{self, PrefixOrigin};
 use crate::schema::{RolesError, Script};
 use crate::store::Store;
 use crate::system::grants::Grants;
-use crate::system::installation::{Installation, check_place, repair};
+use crate::system::installation::{Installation, check_place, fix_drift};
 use crate::system::{System, findings, unused_keys};
 use crate::telemetry::scope;
 use crate::{inbox, schema, without_inbox};
@@ -91,7 +91,7 @@ fn print(wanted: &Installation, database: &DatabaseArgs, output: Output) -> anyh
     output.write_verbatim(&json!({ "sql": sql }), || sql.trim_end().to_owned())
 }
 
-/// Applies what is missing, and repairs drift.
+/// Applies what is missing, and fixes drift.
 async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open_unchecked().await?;
 
@@ -130,7 +130,7 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
     }
 
     // First: the roles need the functions.
-    let (mut repaired, mut remaining) = repair(&store).await;
+    let (mut fixed, mut remaining) = fix_drift(&store).await;
 
     text += &set_services(&store, &wanted, &mut document).await?;
     text += &set_apply_requirements(&store, &wanted, &mut document).await?;
@@ -157,14 +157,14 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
         };
         if !remaining.is_empty() {
             // Granting the roles also revokes privileges from PUBLIC.
-            let (more, rest) = repair(&store).await;
-            repaired.extend(more);
+            let (more, rest) = fix_drift(&store).await;
+            fixed.extend(more);
             remaining = rest;
         }
     }
 
     remaining.extend(schema::row_security::warning(&store).await?);
-    for (key, label, findings) in [("repaired", "repaired", repaired), ("not_repaired", "not repaired", remaining)] {
+    for (key, label, findings) in [("repaired", "repaired", fixed), ("not_repaired", "not repaired", remaining)] {
         if !findings.is_empty() {
             text.extend(findings.iter().map(|finding| format!("\n{label}: {}", safe(finding))));
             document[key] = json!(findings);

@@ -19,7 +19,7 @@ use crate::cli::system::conclude;
 use crate::model::listen::Listen;
 use crate::monitor::Monitor;
 use crate::options::run::Job;
-use crate::runtime::checks::{Cause, problems};
+use crate::runtime::checks::{StartupCause, problems};
 use crate::runtime::host::Host;
 use crate::runtime::start::StartupFailed;
 use crate::system::findings::{self, ensure_nothing_is_discarded};
@@ -41,7 +41,7 @@ pub(crate) async fn execute(system: &System, output: Output) -> anyhow::Result<(
         found.extend(problems(&job.setup.check_settings()).iter().map(|problem| format!("{}: {problem}", part.name())));
     }
     if !found.is_empty() {
-        return Err(StartupFailed { problems: found, cause: Cause::Usage }.into());
+        return Err(StartupFailed { problems: found, cause: StartupCause::Usage }.into());
     }
 
     unused_keys::log(system);

@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use chrono::SecondsFormat;
 use serde::Serialize;
 
-use super::blocked::{self, Cause};
+use super::blocked::{self, CauseCount};
 use crate::cli::output::Output;
 use crate::display::sentence::safe;
 use crate::display::text::{self, age, exact_name, one_line};
@@ -37,7 +37,7 @@ struct Document<'a> {
     waiting_behind_blocked: i64,
     /// The ten largest.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    blocked_causes: Vec<Cause>,
+    blocked_causes: Vec<CauseCount>,
     /// Of an inbox: how many aggregates lack a predecessor.
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting_aggregates: Option<NonZeroU64>,
@@ -173,7 +173,7 @@ async fn print(remedies: WaitRemedies, database: &DatabaseArgs, output: Output) 
     let document = Document {
         blocked_aggregates: causes.iter().map(|cause| cause.aggregates).sum(),
         waiting_behind_blocked: causes.iter().map(|cause| cause.waiting).sum(),
-        blocked_causes: causes.into_iter().take(10).map(Cause::without_response).collect(),
+        blocked_causes: causes.into_iter().take(10).map(CauseCount::without_response).collect(),
         waiting_aggregates: NonZeroU64::new(waits.aggregates),
         waits: waits.oldest.iter().map(|wait| remedies.document(wait)).collect(),
         troubles,

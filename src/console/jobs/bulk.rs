@@ -27,12 +27,12 @@ pub(crate) enum Resolution {
     RemoveHeader(String),
 }
 
-pub(crate) enum Selection {
+pub(crate) enum BulkSelection {
     Cause { filter: GateFilter, include_blocked: bool },
     Message(MessageId),
 }
 
-impl Selection {
+impl BulkSelection {
     async fn plan<'a>(&self, store: &Store, action: Action<'a>) -> Result<Plan<'a>, OperatorError> {
         match self {
             Self::Cause { filter, include_blocked } => Plan::by_cause(store, action, filter, *include_blocked).await,
@@ -58,7 +58,7 @@ struct Reported {
 pub(crate) async fn run(
     job: Arc<Job>,
     resolution: Resolution,
-    selection: Selection,
+    selection: BulkSelection,
     allows_out_of_order: bool,
 ) -> Result<(), String> {
     let Request { live, by, reason, .. } = &job.request;
@@ -100,7 +100,12 @@ pub(crate) async fn run(
 }
 
 /// Puts what the operator should know before confirming into the job's state.
-async fn preview(job: &Job, plan: &Plan<'_>, resolution: &Resolution, selection: &Selection) -> Result<(), StoreError> {
+async fn preview(
+    job: &Job,
+    plan: &Plan<'_>,
+    resolution: &Resolution,
+    selection: &BulkSelection,
+) -> Result<(), StoreError> {
     let example = match plan.accepted().next() {
         Some(id) => inspect::show(&job.request.live.store, id).await?.and_then(|row| row.last_error),
         None => None,
@@ -111,7 +116,7 @@ async fn preview(job: &Job, plan: &Plan<'_>, resolution: &Resolution, selection:
         state.overrides = plan.overrides().iter().map(override_warning).collect();
         state.notes.extend(plan.warning().map(|warning| format!("Warning: {warning}.")));
         state.notes.extend(reordering_warning(plan.reordered()).map(|warning| format!("{warning}.")));
-        if matches!(selection, Selection::Cause { include_blocked: true, .. }) {
+        if matches!(selection, BulkSelection::Cause { include_blocked: true, .. }) {
             state.notes.push("This includes dead messages behind a gate.".to_owned());
         }
         plan.rejected().iter().for_each(|cause| state.reject(cause.id(), &cause.to_string()));

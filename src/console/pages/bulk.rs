@@ -16,7 +16,7 @@ use crate::console::command::Command;
 use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
 use crate::console::jobs::Request;
-use crate::console::jobs::bulk::{self, Resolution, Selection};
+use crate::console::jobs::bulk::{self, BulkSelection, Resolution};
 use crate::console::ui::form::{buttons, input, needs_operator, out_of_order, reason};
 use crate::console::ui::text::{counted, number, prose};
 use crate::display;
@@ -140,7 +140,7 @@ pub(crate) async fn plan(
     if filter.fingerprint.trim().is_empty() {
         return Err(Failure::invalid("A bulk action needs a cause. Choose one under Causes."));
     }
-    let selection = Selection::Cause { filter: filter.gates()?, include_blocked: form.include_blocked };
+    let selection = BulkSelection::Cause { filter: filter.gates()?, include_blocked: form.include_blocked };
     let rate = Rate::parse(&form.rate).map_err(|cause| Failure::invalid(format!("Messages per second: {cause}.")))?;
 
     let (verb, resolution, header) = match (form.action.as_str(), form.header.as_str()) {

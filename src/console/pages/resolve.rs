@@ -17,7 +17,7 @@ use crate::console::connection::Live;
 use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
 use crate::console::jobs::Request;
-use crate::console::jobs::bulk::{self, Resolution, Selection};
+use crate::console::jobs::bulk::{self, BulkSelection, Resolution};
 use crate::console::ui::form::{buttons, needs_operator, reason};
 use crate::console::ui::layout::{Tone, notice};
 use crate::console::ui::link::{href, message_href, stop_waiting_href};
@@ -306,7 +306,7 @@ async fn retry_late(
         command,
         live,
     };
-    let selection = Selection::Message(seen.id);
+    let selection = BulkSelection::Message(seen.id);
     let job = app.jobs.start(request, |job| bulk::run(job, Resolution::Retry, selection, allows_out_of_order))?;
     Ok(actions::open(&job).await.into_response())
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::dispatcher::destination::policy::{Prefetch, TypeSet};
 use crate::dispatcher::destination::retries::{EventTypes, RetryBudget};
-use crate::dispatcher::destination::{DestinationDemand, PublishTarget};
+use crate::dispatcher::destination::{DestinationDemand, DestinationState};
 use crate::dispatcher::lane::{Lane, LaneCount};
 use crate::message::Message;
 use crate::model::config::DispatcherConfig;
@@ -34,7 +34,7 @@ pub(super) struct PrefetchLimiter {
 
 #[derive(Debug)]
 struct LimitedDestination {
-    target: Arc<PublishTarget>,
+    target: Arc<DestinationState>,
     lanes: LaneCount,
     /// Those whose head is a retry.
     retry_lanes: LaneCount,
@@ -82,7 +82,7 @@ impl ClaimBudget {
 
 impl PrefetchLimiter {
     /// For claims that these destinations share.
-    pub(super) fn new(targets: Vec<Arc<PublishTarget>>) -> Self {
+    pub(super) fn new(targets: Vec<Arc<DestinationState>>) -> Self {
         let is_only_destination = targets.len() == 1;
         let limited = targets.into_iter().filter(|target| target.policy.prefetch == Prefetch::Slots);
         let each = limited.map(|target| LimitedDestination {

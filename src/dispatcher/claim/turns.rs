@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::prefetch::{ClaimBudget, PrefetchLimiter};
 use crate::dispatcher::destination::policy::TypeSet;
-use crate::dispatcher::destination::{Destinations, PublishTarget};
+use crate::dispatcher::destination::{DestinationState, Destinations};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::config::DispatcherConfig;
@@ -46,7 +46,7 @@ pub(super) struct ClaimTurns {
 /// An event type with a destination of its own.
 #[derive(Debug)]
 struct SelectedType {
-    target: Arc<PublishTarget>,
+    target: Arc<DestinationState>,
     limiter: PrefetchLimiter,
     /// What its own claims pass over.
     other_types: TypeSet,
@@ -180,8 +180,9 @@ impl ClaimTurns {
                 selected.claims = Claims::Own;
             }
         }
-        let is_selected = |message: &&Message| self.selected.iter().any(|selected| selected.target.takes(message));
-        let others: Vec<_> = messages.iter().filter(|message| !is_selected(message)).collect();
+        let has_own_destination =
+            |message: &&Message| self.selected.iter().any(|selected| selected.target.takes(message));
+        let others: Vec<_> = messages.iter().filter(|message| !has_own_destination(message)).collect();
         self.shared.claimed(&others, except);
         let may_have_retries = self.shared.pass_turn(budget, reached_end);
 

@@ -26,7 +26,7 @@ use tokio::sync::{Mutex, RwLock, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::dispatcher::destination::PublishTarget;
+use crate::dispatcher::destination::DestinationState;
 use crate::dispatcher::shared::SharedState;
 use crate::message::{Message, MessageId};
 use crate::model::config::{DispatcherConfig, FINALIZE_MARGIN};
@@ -111,7 +111,7 @@ impl Isolation {
     /// Runs `request` in its turn, or withholds its messages if that does not come by `start_by` (P6).
     pub(super) async fn run(
         &self,
-        target: &PublishTarget,
+        target: &DestinationState,
         messages: &[Message],
         start_by: Instant,
         request: impl Future<Output = Vec<Outcome>>,
@@ -138,7 +138,7 @@ impl Isolation {
 
     async fn call_in_turn(
         &self,
-        target: &PublishTarget,
+        target: &DestinationState,
         messages: &[Message],
         start_by: Instant,
         request: impl Future<Output = Vec<Outcome>>,
@@ -180,7 +180,7 @@ impl Isolation {
 
     async fn run_alone(
         &self,
-        target: &PublishTarget,
+        target: &DestinationState,
         suspect: &Message,
         deaths: i16,
         start_by: Instant,
@@ -255,7 +255,12 @@ impl Isolation {
     }
 
     /// Renews the suspect's lease, and marks it if a death would count. Returns `false` if it is lost.
-    async fn begin_call(&self, target: &PublishTarget, suspect: &Message, is_alone: bool) -> Result<bool, StoreError> {
+    async fn begin_call(
+        &self,
+        target: &DestinationState,
+        suspect: &Message,
+        is_alone: bool,
+    ) -> Result<bool, StoreError> {
         let renewed = sqlx::query_file!(
             "src/dispatcher/sql/alone_begin.sql",
             suspect.id,

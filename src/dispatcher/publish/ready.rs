@@ -11,7 +11,7 @@ use super::linger::{LONG_LANE, Linger};
 use super::request::{LaneShare, fill};
 use super::runs::RequestSize;
 use crate::dispatcher::capacity::PublishLoad;
-use crate::dispatcher::destination::PublishTarget;
+use crate::dispatcher::destination::DestinationState;
 use crate::dispatcher::destination::breaker::SendAccess;
 use crate::dispatcher::destination::policy::{Concurrency, Packing};
 use crate::dispatcher::lane::Lane;
@@ -32,7 +32,7 @@ pub(super) struct ReadyLanes {
 /// The lanes that wait for one destination, the longest-waiting first.
 #[derive(Debug)]
 struct DestinationLanes {
-    target: Arc<PublishTarget>,
+    target: Arc<DestinationState>,
     lanes: VecDeque<Lane>,
     in_flight: usize,
     linger: Linger,
@@ -138,18 +138,18 @@ impl DestinationLanes {
 /// The contents of one request.
 #[derive(Debug)]
 pub(super) struct PackedRequest {
-    pub(super) target: Arc<PublishTarget>,
+    pub(super) target: Arc<DestinationState>,
     pub(super) shares: Vec<LaneShare>,
     pub(super) taken_at: Instant,
 }
 
 impl ReadyLanes {
     /// Queues a lane ahead of the others, because it has waited before.
-    pub(super) fn push_front(&mut self, target: &Arc<PublishTarget>, lane: Lane) {
+    pub(super) fn push_front(&mut self, target: &Arc<DestinationState>, lane: Lane) {
         self.queue(target).lanes.push_front(lane);
     }
 
-    pub(super) fn push(&mut self, target: &Arc<PublishTarget>, lane: Lane) {
+    pub(super) fn push(&mut self, target: &Arc<DestinationState>, lane: Lane) {
         self.queue(target).lanes.push_back(lane);
     }
 
@@ -157,7 +157,7 @@ impl ReadyLanes {
     pub(super) fn take(
         &mut self,
         publisher: &impl Publisher,
-        access: impl Fn(&PublishTarget) -> SendAccess,
+        access: impl Fn(&DestinationState) -> SendAccess,
         group_batching: usize,
     ) -> Option<PackedRequest> {
         let count = self.queues.len();
@@ -188,7 +188,7 @@ impl ReadyLanes {
     }
 
     /// When a waiting lane may be able to start, even if no request ends.
-    pub(super) fn later(&self, access: impl Fn(&PublishTarget) -> SendAccess) -> Option<Instant> {
+    pub(super) fn later(&self, access: impl Fn(&DestinationState) -> SendAccess) -> Option<Instant> {
         let waiting = self.queues.iter().filter(|queue| !queue.lanes.is_empty());
         waiting
             .filter_map(|queue| match access(&queue.target) {
@@ -202,16 +202,16 @@ impl ReadyLanes {
     }
 
     /// Every destination that has had a lane.
-    pub(super) fn targets(&self) -> impl Iterator<Item = &Arc<PublishTarget>> {
+    pub(super) fn targets(&self) -> impl Iterator<Item = &Arc<DestinationState>> {
         self.queues.iter().map(|queue| &queue.target)
     }
 
-    pub(super) fn take_of(&mut self, target: &Arc<PublishTarget>) -> Vec<Lane> {
+    pub(super) fn take_of(&mut self, target: &Arc<DestinationState>) -> Vec<Lane> {
         self.queue(target).lanes.drain(..).collect()
     }
 
     /// Removes the lanes whose head has the same type as this message.
-    pub(super) fn take_of_type(&mut self, target: &Arc<PublishTarget>, message: &Message) -> Vec<Lane> {
+    pub(super) fn take_of_type(&mut self, target: &Arc<DestinationState>, message: &Message) -> Vec<Lane> {
         let has_type =
             |head: &Message| head.aggregate_type == message.aggregate_type && head.event_type == message.event_type;
         let queue = self.queue(target);
@@ -221,23 +221,23 @@ impl ReadyLanes {
     }
 
     /// How many lanes of a destination wait, plus one if a request is in flight.
-    pub(super) fn count(&mut self, target: &Arc<PublishTarget>) -> usize {
+    pub(super) fn count(&mut self, target: &Arc<DestinationState>) -> usize {
         let queue = self.queue(target);
         queue.lanes.len() + queue.in_flight.min(1)
     }
 
     /// How many requests of a destination are in flight, plus the lanes that wait.
-    pub(super) fn count_all(&mut self, target: &Arc<PublishTarget>) -> usize {
+    pub(super) fn count_all(&mut self, target: &Arc<DestinationState>) -> usize {
         let queue = self.queue(target);
         queue.lanes.len() + queue.in_flight
     }
 
     /// Whether a further lane would have to wait for a request.
-    pub(super) fn has_backlog(&mut self, target: &Arc<PublishTarget>) -> bool {
+    pub(super) fn has_backlog(&mut self, target: &Arc<DestinationState>) -> bool {
         !self.queue(target).lanes.is_empty()
     }
 
-    pub(super) fn ended_request(&mut self, target: &Arc<PublishTarget>, taken_at: Instant) {
+    pub(super) fn ended_request(&mut self, target: &Arc<DestinationState>, taken_at: Instant) {
         let queue = self.queue(target);
         queue.in_flight -= 1;
         queue.linger.ended(taken_at, Instant::now());
@@ -284,7 +284,7 @@ impl ReadyLanes {
         self.queues.iter().all(|queue| queue.lanes.is_empty())
     }
 
-    fn queue(&mut self, target: &Arc<PublishTarget>) -> &mut DestinationLanes {
+    fn queue(&mut self, target: &Arc<DestinationState>) -> &mut DestinationLanes {
         let at = self.queues.iter().position(|queue| Arc::ptr_eq(&queue.target, target)).unwrap_or_else(|| {
             self.queues.push(DestinationLanes {
                 target: Arc::clone(target),
@@ -314,7 +314,7 @@ mod tests {
     use crate::model::outcome::Outcome;
     use crate::publisher::{Destination, RecordingPublisher};
 
-    fn target(name: &str) -> Arc<PublishTarget> {
+    fn target(name: &str) -> Arc<DestinationState> {
         let publisher = RecordingPublisher::new();
         destinations(&publisher).target(&Destination::new(name), &publisher)
     }
@@ -342,7 +342,7 @@ mod tests {
     }
 
     fn take_up_to(ready: &mut ReadyLanes, concurrency: usize, group_batching: usize) -> Option<(String, Vec<i64>)> {
-        let up = |_: &PublishTarget| SendAccess::Concurrency(concurrency);
+        let up = |_: &DestinationState| SendAccess::Concurrency(concurrency);
         let batch = ready.take(&RecordingPublisher::new(), up, group_batching)?;
         let messages = batch.shares.iter().flat_map(|share| &share.messages);
         Some((batch.target.destination.to_string(), messages.map(|claimed| claimed.message.id).collect()))
@@ -404,7 +404,7 @@ mod tests {
         let (shut, open, mut ready) = (target("shut"), target("open"), ReadyLanes::default());
         ready.push(&shut, lane(1));
         ready.push(&open, lane(2));
-        let access = |target: &PublishTarget| {
+        let access = |target: &DestinationState| {
             if target.destination == shut.destination { SendAccess::Denied } else { SendAccess::Concurrency(9) }
         };
         let batch = ready.take(&RecordingPublisher::new(), access, 1).unwrap();

@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use tokio::time::Instant;
 
 use crate::dispatcher::capacity::{CapacityPermit, ClaimedMessage};
-use crate::dispatcher::destination::{PublishTarget, RequestStart};
+use crate::dispatcher::destination::{DestinationState, RequestStart};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
@@ -18,7 +18,7 @@ use crate::telemetry::span::Span;
 
 /// A request that has ended.
 pub(super) struct EndedRequest {
-    pub(super) target: Arc<PublishTarget>,
+    pub(super) target: Arc<DestinationState>,
     pub(super) start: RequestStart,
     pub(super) taken_at: Instant,
     pub(super) took: Duration,

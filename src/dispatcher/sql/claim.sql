@@ -47,15 +47,15 @@ WITH scanned AS MATERIALIZED (
     {{ join_bound("n") }}
     WHERE {{ is_head("n", "bound.id") }}
 ), unheld_head AS MATERIALIZED (
-    SELECT n.aggregate_id, n.id, n.nth, n.done_below, {{ is_selected("n") }} AS is_selected
+    SELECT n.aggregate_id, n.id, n.nth, n.done_below, {{ has_own_destination("n") }} AS has_own_destination
     FROM head AS n
     WHERE NOT {{ is_held("n") }}
 ), locked_head AS MATERIALIZED (
     SELECT l.aggregate_id, l.id, l.attempts, l.size_bytes, f.nth,
            greatest(f.done_below, CASE WHEN pg_postmaster_start_time() = @horizon_server::timestamptz THEN least(l.id, @horizon::bigint) END)
                AS done_below,
-           l.attempts = 0 AND @run_length::bigint > 1 AND NOT f.is_selected AND (
-               SELECT n.status = 'pending' AND n.available_at <= now() AND NOT {{ is_selected("n") }}
+           l.attempts = 0 AND @run_length::bigint > 1 AND NOT f.has_own_destination AND (
+               SELECT n.status = 'pending' AND n.available_at <= now() AND NOT {{ has_own_destination("n") }}
                FROM outbox AS n
                WHERE (n.aggregate_id, n.id) > (l.aggregate_id, l.id)
                  AND (n.aggregate_id, n.id) <= (l.aggregate_id, 9223372036854775807::bigint)
@@ -97,7 +97,7 @@ WITH scanned AS MATERIALIZED (
               SELECT o.size_bytes
               FROM outbox AS o
               WHERE o.aggregate_id = b.aggregate_id AND o.id = b.id AND o.status = 'pending' AND o.available_at <= now()
-                AND NOT {{ is_selected("o") }}
+                AND NOT {{ has_own_destination("o") }}
               FOR UPDATE OF o SKIP LOCKED) AS l) AS f
     WHERE f.is_unbroken
 ), within_bytes AS MATERIALIZED (

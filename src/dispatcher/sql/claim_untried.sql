@@ -15,7 +15,7 @@ WITH scanned AS MATERIALIZED (
     SELECT s.aggregate_id, s.aggregate_type, s.event_type, s.id
     FROM (SELECT DISTINCT ON (s.aggregate_id) * FROM scanned AS s ORDER BY s.aggregate_id, s.id) AS s
     WHERE s.first_tried_at IS NULL
-      AND CASE WHEN {{ is_selected("s") }} THEN ARRAY[{{ event_key("s") }}]
+      AND CASE WHEN {{ has_own_destination("s") }} THEN ARRAY[{{ event_key("s") }}]
                ELSE ARRAY[s.aggregate_type, ''] END && @types::text[]
       AND NOT {{ is_excepted("s") }}
     ORDER BY s.id DESC

@@ -62,7 +62,7 @@ WITH lane AS MATERIALIZED (
           AND o.attempts = 0
         FOR UPDATE OF o SKIP LOCKED) AS l
     WHERE NOT {{ is_excepted("f") }}
-      AND NOT {{ is_selected("f") }}
+      AND NOT {{ has_own_destination("f") }}
       AND NOT {{ is_held("f") }}
 ), picked AS MATERIALIZED (
     SELECT r.id

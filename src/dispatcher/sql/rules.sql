@@ -58,7 +58,7 @@ LEFT JOIN LATERAL (
 
 {#- Its event type has a destination of its own. It is then claimed only as a head, and without
     successors, so that each destination's lanes are exactly what was claimed for it. -#}
-{%- macro is_selected(row) -%}
+{%- macro has_own_destination(row) -%}
 (@routes::jsonb ? {{ event_key(row) }})
 {%- endmacro -%}
 

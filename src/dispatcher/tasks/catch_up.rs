@@ -9,7 +9,7 @@ use super::route_lease::InboxRoutes;
 use super::{DATABASE_BACKOFF, Task};
 use crate::consumers::catch_up::{CatchUp, Paid, PayError, Payer, Step};
 use crate::consumers::debts::ConsumerId;
-use crate::consumers::standing::{self, Standing};
+use crate::consumers::standing::{self, ConsumerStanding};
 use crate::dispatcher::fan_out::slow;
 use crate::dispatcher::lag::Lag;
 use crate::model::backoff::Backoff;
@@ -104,7 +104,7 @@ impl CatchingUp {
     }
 
     /// The consumer, if it is behind and may be paid.
-    async fn work(&mut self) -> Result<Option<(ConsumerId, Standing)>, StoreError> {
+    async fn work(&mut self) -> Result<Option<(ConsumerId, ConsumerStanding)>, StoreError> {
         if !self.routes.are_leased().await? {
             return Ok(None);
         }
@@ -131,7 +131,7 @@ impl CatchingUp {
     }
 
     /// Returns the pause before the next step.
-    async fn advance(&mut self, consumer: ConsumerId, standing: &Standing) -> Result<Duration, PayError> {
+    async fn advance(&mut self, consumer: ConsumerId, standing: &ConsumerStanding) -> Result<Duration, PayError> {
         match self.catch_up.step(consumer, standing).await? {
             Step::Searched => return Ok(Duration::ZERO),
             Step::Paid(paid) => {
@@ -152,7 +152,12 @@ impl CatchingUp {
     }
 
     /// A prompt response closes the circuit breaker.
-    async fn responded(&mut self, consumer: ConsumerId, standing: &Standing, paid: Paid) -> Result<(), StoreError> {
+    async fn responded(
+        &mut self,
+        consumer: ConsumerId,
+        standing: &ConsumerStanding,
+        paid: Paid,
+    ) -> Result<(), StoreError> {
         self.failures = 0;
         self.slow_until = Instant::now() + if paid.was_slow { SLOW_FOR } else { Duration::ZERO };
         if !standing.has_trouble {

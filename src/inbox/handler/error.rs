@@ -22,7 +22,7 @@ use crate::database_error::describe;
 use crate::model::outcome::{INVALID_PAYLOAD, MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
 use crate::model::publish_error::Origin;
 
-type Cause = Box<dyn Error + Send + Sync>;
+type BoxedError = Box<dyn Error + Send + Sync>;
 
 const THROTTLED: &str = "the provider asks for fewer calls";
 
@@ -49,7 +49,7 @@ const CONNECTION_EXCEPTION: &str = "08";
 #[derive(Debug)]
 pub struct HandlerError {
     summary: &'static str,
-    cause: Cause,
+    cause: BoxedError,
     retry: Retry,
     is_not_executed: bool,
     /// The cause is a text of this crate or of its SQL functions, which quotes no payload.
@@ -79,7 +79,7 @@ enum Symptom {
 /// The cause of a [`HandlerError::transaction_ended`]. Its source is the function's own error, if it had one.
 #[derive(Debug, thiserror::Error)]
 #[error("a ROLLBACK ended the function's transaction, as sqlx sends one if `begin` is cancelled")]
-struct TransactionEnded(#[source] Option<Cause>);
+struct TransactionEnded(#[source] Option<BoxedError>);
 
 /// What becomes of a message after a [`HandlerError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,7 +171,7 @@ impl HandlerError {
         self.is_not_executed
     }
 
-    fn new(summary: &'static str, cause: impl Into<Cause>, retry: Retry) -> Self {
+    fn new(summary: &'static str, cause: impl Into<BoxedError>, retry: Retry) -> Self {
         Self { summary, cause: cause.into(), retry, is_not_executed: false, is_own_text: false }
     }
 
@@ -181,11 +181,11 @@ impl HandlerError {
     }
 
     /// The failure of a step that sends nothing of the message to the database.
-    pub(crate) fn of_own_step<E: Into<Cause>>(summary: &'static str) -> impl Fn(E) -> Self {
+    pub(crate) fn of_own_step<E: Into<BoxedError>>(summary: &'static str) -> impl Fn(E) -> Self {
         move |error| Self::of(summary)(error).in_own_words()
     }
 
-    pub(crate) fn of<E: Into<Cause>>(summary: &'static str) -> impl Fn(E) -> Self {
+    pub(crate) fn of<E: Into<BoxedError>>(summary: &'static str) -> impl Fn(E) -> Self {
         move |error| Self::new(summary, error, Retry::WithBackoff)
     }
 
@@ -197,7 +197,7 @@ impl HandlerError {
     }
 
     /// A call has succeeded, but a retry of its second step would have to repeat it.
-    pub(crate) fn unstorable_result(problem: impl Into<Cause>) -> Self {
+    pub(crate) fn unstorable_result(problem: impl Into<BoxedError>) -> Self {
         Self::new("the call has succeeded, but its result cannot be stored", problem, Retry::Never)
     }
 

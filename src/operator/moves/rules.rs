@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::shard::Standing;
+use super::shard::ShardStanding;
 use crate::message::MessageId;
 use crate::registry::identity::ANY_WEBHOOK;
 use crate::registry::lease::{RouteLease, destination};
@@ -128,7 +128,12 @@ pub(super) struct Shards {
 
 impl Shards {
     /// `None` if the phase is complete.
-    pub(super) fn next_step(&self, phase: Phase, old: &Standing, new: &Standing) -> Result<Option<Step>, Obstacle> {
+    pub(super) fn next_step(
+        &self,
+        phase: Phase,
+        old: &ShardStanding,
+        new: &ShardStanding,
+    ) -> Result<Option<Step>, Obstacle> {
         let is_moving = new.moving_from.as_ref() == Some(&self.from);
         let has_moved = old.moved_to.as_ref() == Some(&self.to);
         let left_for = old.moved_to.as_ref().or(old.left_for.as_ref());
@@ -153,7 +158,7 @@ impl Shards {
         }
     }
 
-    fn may_start(&self, old: &Standing, new: &Standing) -> Result<(), Obstacle> {
+    fn may_start(&self, old: &ShardStanding, new: &ShardStanding) -> Result<(), Obstacle> {
         if old.is_held {
             return Err(Obstacle::Held { shard: "old" });
         }
@@ -171,7 +176,7 @@ impl Shards {
         self.has_one_destination(old)
     }
 
-    fn may_finish(&self, old: &Standing, new: &Standing, has_moved: bool) -> Result<(), Obstacle> {
+    fn may_finish(&self, old: &ShardStanding, new: &ShardStanding, has_moved: bool) -> Result<(), Obstacle> {
         if old.is_held && !has_moved {
             return Err(Obstacle::Held { shard: "old" });
         }
@@ -194,14 +199,14 @@ impl Shards {
     }
 
     /// The highest id that the old shard can have sent. A purged message may have had any.
-    pub(super) fn highest_id(&self, old: &Standing) -> MessageId {
+    pub(super) fn highest_id(&self, old: &ShardStanding) -> MessageId {
         old.last_id.unwrap_or(self.old_last_id)
     }
 
     /// "Sent" orders messages only within a queue or topic. A handler has applied what was sent.
     ///
     /// Compares every route: an aggregate can have several types, and a purge leaves none on record.
-    fn has_one_destination(&self, old: &Standing) -> Result<(), Obstacle> {
+    fn has_one_destination(&self, old: &ShardStanding) -> Result<(), Obstacle> {
         if self.allowed.other_destination {
             return Ok(());
         }

@@ -9,7 +9,7 @@ use crate::store::{Store, StoreError, failed};
 /// Where an aggregate stands on one shard.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent columns")]
-pub(crate) struct Standing {
+pub(crate) struct ShardStanding {
     /// By a move, a resend or an operator.
     pub(crate) is_held: bool,
     pub(crate) moving_from: Option<String>,
@@ -48,8 +48,8 @@ pub(crate) enum MoveRelease<'a> {
 }
 
 /// One for each aggregate, in the same order.
-pub(crate) async fn standings(store: &Store, aggregates: &[String]) -> Result<Vec<Standing>, StoreError> {
-    let query = sqlx::query_file_as!(Standing, "src/operator/sql/move_standings.sql", aggregates);
+pub(crate) async fn standings(store: &Store, aggregates: &[String]) -> Result<Vec<ShardStanding>, StoreError> {
+    let query = sqlx::query_file_as!(ShardStanding, "src/operator/sql/move_standings.sql", aggregates);
     query.fetch_all(store.executor()).await.map_err(failed("read the aggregates"))
 }
 

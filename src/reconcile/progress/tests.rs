@@ -53,7 +53,7 @@ fn a_short_comparison_continues_where_the_last_one_ended() {
     let mut progress = after_first_full();
     progress.add_short(caught_up(10, missing(2, [7])), TIMING);
 
-    let Selection { listed, sent_after } = progress.selection();
+    let ComparedMessages { listed, sent_after } = progress.selection();
     assert_eq!((Vec::from_iter(listed), sent_after), (vec![SendPosition(at(2), 7)], SendPosition(at(5), 0)));
     assert_eq!((progress.short_due_at, progress.full_due_at), (at(11), at(24 * 60)));
 }

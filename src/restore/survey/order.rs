@@ -10,7 +10,7 @@ use chrono::{DateTime, Utc};
 use super::{Question, Stream, Survey, Syntax, Verdict, earlier, had_joined};
 use crate::message::MessageId;
 use crate::reconcile::waits::Waits;
-use crate::reconcile::{Observation, Standing};
+use crate::reconcile::{MessageStanding, Observation};
 use crate::restore::report::listed;
 
 /// How many aggregates a question names for each pair of streams.
@@ -70,7 +70,7 @@ impl Order {
     pub(super) fn add(&mut self, observation: Observation<'_>, stream: &Stream, waits: &Waits) {
         let Observation { message, standing } = observation;
         // These come out of turn.
-        if standing == Standing::Discarded {
+        if standing == MessageStanding::Discarded {
             return;
         }
         if self.current.aggregate_id != message.aggregate_id {
@@ -79,30 +79,32 @@ impl Order {
 
         let lacking = Lacking { sent_at: message.done_at, had_joined: had_joined(waits, observation) };
         match standing {
-            Standing::Received => self.note_received(stream),
-            Standing::OlderReceived => {
+            MessageStanding::Received => self.note_received(stream),
+            MessageStanding::OlderReceived => {
                 self.note_received(stream);
                 let older = self.older.entry(stream.clone()).or_default();
                 older.first_received_at = earlier(older.first_received_at, message.done_at);
             }
-            Standing::OlderAbsent => {
+            MessageStanding::OlderAbsent => {
                 self.current.left_out.insert(stream.clone());
                 let older = self.older.entry(stream.clone()).or_default();
                 older.last_absent_at = older.last_absent_at.max(message.done_at);
                 older.had_joined |= lacking.had_joined;
             }
-            Standing::Absent { .. } if !stream.has_wanted_type => _ = self.current.left_out.insert(stream.clone()),
-            Standing::Absent { .. } | Standing::Held | Standing::LostBehindHeld => {
+            MessageStanding::Absent { .. } if !stream.has_wanted_type => {
+                _ = self.current.left_out.insert(stream.clone())
+            }
+            MessageStanding::Absent { .. } | MessageStanding::Held | MessageStanding::LostBehindHeld => {
                 self.note_passing(stream);
                 self.current.lacking.insert(stream.clone(), lacking);
             }
-            Standing::Unsent => self.current.has_unsent = true,
-            Standing::Excluded if waits.get(message).is_some() && !self.current.has_unsent => {
+            MessageStanding::Unsent => self.current.has_unsent = true,
+            MessageStanding::Excluded if waits.get(message).is_some() && !self.current.has_unsent => {
                 self.note_passing(&Stream { has_wanted_type: true, ..stream.clone() });
                 let (aggregate_id, behind) = (message.aggregate_id.clone(), self.current.lacking.clone());
                 self.exclusions.push(Exclusion { aggregate_id, id: message.id, behind });
             }
-            Standing::Excluded | Standing::Erased | Standing::Discarded => {}
+            MessageStanding::Excluded | MessageStanding::Erased | MessageStanding::Discarded => {}
         }
     }
 

@@ -3,8 +3,8 @@ use crate::model::locator::UrlSource;
 use crate::model::moment::Moment;
 use crate::reconcile::Description;
 
-const LACKS: Standing<'_> = Standing::Absent { is_overtaken: false, is_owed: false, other_source: None };
-const HAS: Standing<'_> = Standing::Received;
+const LACKS: MessageStanding<'_> = MessageStanding::Absent { is_overtaken: false, is_owed: false, other_source: None };
+const HAS: MessageStanding<'_> = MessageStanding::Received;
 const BEGAN: i64 = 100;
 /// The only event type whose aggregate type is not `order`.
 const CARD: &str = "CardAdded";
@@ -14,11 +14,11 @@ fn at(second: i64) -> DateTime<Utc> {
 }
 
 /// Each message is a destination, an event type and a standing. They are sent a second apart, from `first`.
-fn survey_from(first: i64, filter: &Filter, messages: &[(&str, &str, Standing<'_>)]) -> Survey {
+fn survey_from(first: i64, filter: &Filter, messages: &[(&str, &str, MessageStanding<'_>)]) -> Survey {
     let description = Description { destinations: filter.destinations.clone(), ..Description::default() };
     let mut survey = Survey::new(filter, Expectation::new(description, &[], None), Arc::default(), at(BEGAN));
     for (id, (queue, event_type, standing)) in (first..).zip(messages) {
-        let is_sent = *standing != Standing::Unsent;
+        let is_sent = *standing != MessageStanding::Unsent;
         let message = Written {
             aggregate_id: "a".to_owned(),
             id,
@@ -38,7 +38,7 @@ fn survey_from(first: i64, filter: &Filter, messages: &[(&str, &str, Standing<'_
 }
 
 /// How many it would backfill, and whether each question blocks that.
-fn outcome(filter: &Filter, messages: &[(&str, &str, Standing<'_>)]) -> (u64, Vec<bool>) {
+fn outcome(filter: &Filter, messages: &[(&str, &str, MessageStanding<'_>)]) -> (u64, Vec<bool>) {
     let survey = survey_from(0, filter, messages);
     let producer = Locator {
         service: None,
@@ -143,13 +143,14 @@ fn a_wrong_selection_is_reported() {
 
 #[test]
 fn ids_under_another_source_block() {
-    let renamed = Standing::Absent { is_overtaken: false, is_owed: false, other_source: Some("shop") };
+    let renamed = MessageStanding::Absent { is_overtaken: false, is_owed: false, other_source: Some("shop") };
     assert_eq!(outcome(&reading("a.fifo"), &[("a.fifo", "E", renamed)]), (1, vec![true]));
 }
 
 #[test]
 fn later_messages_cannot_be_lost() {
-    let messages = [("a.fifo", "E", Standing::Unsent), ("a.fifo", "E", Standing::Unsent), ("a.fifo", "E", LACKS)];
+    let messages =
+        [("a.fifo", "E", MessageStanding::Unsent), ("a.fifo", "E", MessageStanding::Unsent), ("a.fifo", "E", LACKS)];
     let survey = survey_from(BEGAN - 1, &reading("a.fifo"), &messages);
     assert_eq!((survey.unsent(), survey.counts().missing), (1, 0));
 }

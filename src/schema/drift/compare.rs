@@ -1,4 +1,4 @@
-//! Compares a catalog with `schema.sql`, and decides what is safe to repair.
+//! Compares a catalog with `schema.sql`, and decides what is safe to fix.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -25,16 +25,16 @@ pub(crate) struct Drift {
     pub(super) fault: String,
     pub(super) remedy: String,
     /// Statements that are safe beside producers and dispatchers.
-    pub(super) repair: Option<String>,
+    pub(super) fix: Option<String>,
 }
 
 impl Drift {
     pub(super) fn manual(fault: String, remedy: impl Into<String>) -> Self {
-        Self { severity: Severity::Broken, fault, remedy: remedy.into(), repair: None }
+        Self { severity: Severity::Broken, fault, remedy: remedy.into(), fix: None }
     }
 
-    pub(super) fn repairable(fault: String, repair: impl Into<String>) -> Self {
-        Self { repair: Some(repair.into()), ..Self::manual(fault, "run `outbox migrate` as the owner of the tables") }
+    pub(super) fn fixable(fault: String, fix: impl Into<String>) -> Self {
+        Self { fix: Some(fix.into()), ..Self::manual(fault, "run `outbox migrate` as the owner of the tables") }
     }
 }
 
@@ -92,7 +92,7 @@ impl Catalog {
                 (_, Some(found)) if found != object.definition => {
                     let fault = format!("{} was changed ({})", object.title, difference(object.definition, found));
                     let fault = fault.replace(":\"schema\"", self.tables.first().map_or("", |table| &table.schema));
-                    drift.push(Drift::repairable(fault, self.ddl(object)));
+                    drift.push(Drift::fixable(fault, self.ddl(object)));
                 }
                 ("revoke", None) => public.push(object),
                 (_, None) if !object.is_optional => drift.push(self.missing(object, expected)),
@@ -120,16 +120,16 @@ impl Catalog {
         match kind {
             "table" => Drift::manual(fault, "rename it back, restore it from a backup, or create it as in schema.sql"),
             "sequence" if !parent.is_empty() => Drift::manual(fault, "make id an identity column as in schema.sql"),
-            "grant" => Drift::repairable(format!("PUBLIC lacks {name} on {parent}"), definition),
-            "trigger" => Drift::repairable(fault, definition),
+            "grant" => Drift::fixable(format!("PUBLIC lacks {name} on {parent}"), definition),
+            "trigger" => Drift::fixable(fault, definition),
             _ => {
                 // In one transaction: a new function must never be open to PUBLIC, or run as a superuser who migrates.
-                let mut repair = vec![self.ddl(object)];
-                repair.extend(self.tables.first().map(|it| format!("ALTER {kind} {name} OWNER TO {};", it.owner)));
+                let mut fix = vec![self.ddl(object)];
+                fix.extend(self.tables.first().map(|it| format!("ALTER {kind} {name} OWNER TO {};", it.owner)));
                 let privileges = expected.iter().filter(|it| it.parent == name && it.kind != "trigger");
-                repair.extend(privileges.map(|it| it.definition.to_owned()));
+                fix.extend(privileges.map(|it| it.definition.to_owned()));
                 let fault = format!("{fault} (with its grants, which `outbox migrate --roles` renews)");
-                Drift::repairable(fault, repair.join("\n"))
+                Drift::fixable(fault, fix.join("\n"))
             }
         }
     }
@@ -165,14 +165,14 @@ impl Catalog {
         };
 
         // Never NOT VALID: one old row that violates a constraint would fail every claim that includes it.
-        let repair = table.is_small.then(|| steps.join("; "));
+        let fix = table.is_small.then(|| steps.join("; "));
         let remedy = steps.join(", then ").replace(" INDEX ", " INDEX CONCURRENTLY ");
-        Some(Drift { severity, fault: format!("{title} {fault}"), remedy, repair })
+        Some(Drift { severity, fault: format!("{title} {fault}"), remedy, fix })
     }
 }
 
 /// One finding for all functions that every role may execute, since a dump without privileges
-/// opens them all. There is no repair: producers may have no other privilege than this one.
+/// opens them all. There is no fix: producers may have no other privilege than this one.
 fn public_functions(revokes: &[&Object<'_>]) -> Option<Drift> {
     const MAX_LISTED: usize = 3;
     let listed = &revokes[..revokes.len().min(MAX_LISTED)];
@@ -254,20 +254,20 @@ fn column(table: &str, expected: &Column<'_>, found: &Column<'_>) -> Vec<Drift> 
     if expected.is_required && !found.is_required {
         drift.push(Drift::manual(fault("allows NULL"), alter("SET NOT NULL; this locks and scans the table")));
     } else if found.is_required && !expected.is_required {
-        drift.push(Drift::repairable(fault("is NOT NULL"), alter("DROP NOT NULL")));
+        drift.push(Drift::fixable(fault("is NOT NULL"), alter("DROP NOT NULL")));
     }
 
     if found.default != expected.default {
         let fault = fault(&format!("has {}", if found.default.is_empty() { "no default" } else { found.default }));
         let both = [expected.default, found.default];
         drift.push(if both.iter().all(|default| default.ends_with(" AS IDENTITY")) {
-            Drift::repairable(fault, alter(&format!("SET {}", expected.default.trim_end_matches(" AS IDENTITY"))))
+            Drift::fixable(fault, alter(&format!("SET {}", expected.default.trim_end_matches(" AS IDENTITY"))))
         } else if both.iter().any(|default| default.starts_with("GENERATED")) {
             Drift::manual(fault, format!("define it as {}", expected.line))
         } else if expected.default.is_empty() {
-            Drift::repairable(fault, alter("DROP DEFAULT"))
+            Drift::fixable(fault, alter("DROP DEFAULT"))
         } else {
-            Drift::repairable(fault, alter(&format!("SET {}", expected.default)))
+            Drift::fixable(fault, alter(&format!("SET {}", expected.default)))
         });
     }
     drift

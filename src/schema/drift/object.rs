@@ -18,7 +18,7 @@ pub(crate) struct Object<'a> {
     pub(super) is_optional: bool,
 }
 
-/// What the migrations make, in an order in which it can be repaired.
+/// What the migrations make, in an order in which it can be fixed.
 pub(crate) fn expected() -> &'static [Object<'static>] {
     static OBJECTS: LazyLock<Vec<Object<'static>>> = LazyLock::new(parse_schema);
     &OBJECTS

@@ -12,13 +12,13 @@ use super::Section;
 use crate::display::sentence::safe;
 use crate::inbox::subscription::{self, Subscription};
 use crate::options::migrate::MigrateArgs;
-use crate::schema::{self, Membership, Migrated, RolesError, Standing};
+use crate::schema::{self, Membership, Migrated, RoleStanding, RolesError};
 use crate::service::builder::{Service, is_dev};
 use crate::service::error::{Error, ErrorKind};
 use crate::service::migration::{CONNECTIONS, install_inbox, install_outbox};
 use crate::store::{Store, StoreError, quoted};
 use crate::system::grants::Grants;
-use crate::system::installation::{Installation, check_place, repair};
+use crate::system::installation::{Installation, check_place, fix_drift};
 use crate::system::{Part, findings};
 
 /// The migration of one outbox or inbox.
@@ -111,9 +111,9 @@ impl PartMigration<'_> {
         Ok(())
     }
 
-    /// Repairs drift, and adds the triggers that the file wants.
+    /// Fixes drift, and adds the triggers that the file wants.
     async fn complete_schema(&self, wanted: &Installation) {
-        let (_, remaining) = repair(self.store).await;
+        let (_, remaining) = fix_drift(self.store).await;
         for finding in &remaining {
             self.warn(finding);
         }
@@ -165,13 +165,13 @@ impl PartMigration<'_> {
         let mut has_login = true;
         for membership in memberships {
             let is_granted = match schema::standing(self.store, &membership.role, &membership.login).await? {
-                Standing::Member => true,
-                Standing::NotMember => {
+                RoleStanding::Member => true,
+                RoleStanding::NotMember => {
                     let Membership { role, login } = membership;
                     let granted = schema::grant_memberships(self.store, std::slice::from_ref(membership)).await;
                     granted.inspect(|()| info!(role, login, "the migration has granted a role")).is_ok()
                 }
-                Standing::NoLogin => {
+                RoleStanding::NoLogin => {
                     has_login = false;
                     false
                 }

@@ -12,7 +12,7 @@ use super::batches::Service;
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::model::outcome::Trouble;
 use crate::transport::aws;
-use crate::transport::aws::classify::{Cause, Failure, Fault, cause, request_fault};
+use crate::transport::aws::classify::{ErrorClass, Failure, Fault, cause, request_fault};
 use crate::transport::aws::failure::{CERTIFICATE_REMEDY, Failed};
 
 pub(crate) const AUTHORITIES: &str = "certificate authorities";
@@ -94,14 +94,14 @@ pub(crate) async fn permission<S: Service>(
         _ => "",
     };
     match cause(code) {
-        Some(Cause::Trouble(Trouble::Kms)) => {
+        Some(ErrorClass::Trouble(Trouble::Kms)) => {
             let finding = format!(
                 "{service} cannot use the {kind}'s KMS key ({code}): enable it, and allow \
                  kms:GenerateDataKey and kms:Decrypt on it"
             );
             Check::problem(PERMISSION, &finding)
         }
-        Some(Cause::Trouble(Trouble::Access | Trouble::Credentials | Trouble::Queue)) => {
+        Some(ErrorClass::Trouble(Trouble::Access | Trouble::Credentials | Trouble::Queue)) => {
             Check::problem(PERMISSION, &S::error(failed, destination))
         }
         _ => Check::new(PERMISSION, State::Unknown, format!("{}: check again", failed.text)),

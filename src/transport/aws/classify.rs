@@ -23,7 +23,7 @@ pub(crate) enum Fault {
 
 /// What an error code speaks of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum ErrorClass {
     /// What was sent.
     Content,
     /// The service had an error of its own.
@@ -58,7 +58,7 @@ pub(crate) enum Failure {
 
 /// What this code speaks of; `None`: not known here.
 #[expect(clippy::match_same_arms, reason = "codes are listed by what they speak of")]
-pub(crate) fn cause(code: &str) -> Option<Cause> {
+pub(crate) fn cause(code: &str) -> Option<ErrorClass> {
     let code = code.rsplit('#').next().unwrap_or(code);
     let code = code.strip_prefix("AWS.SimpleQueueService.").unwrap_or(code);
     let code = code.strip_suffix("Exception").unwrap_or(code);
@@ -76,9 +76,9 @@ pub(crate) fn cause(code: &str) -> Option<Cause> {
         | "BatchRequestTooLong"
         | "RequestEntityTooLarge"
         | "ValidationError"
-        | "Validation" => Cause::Content,
+        | "Validation" => ErrorClass::Content,
         "InternalError" | "InternalFailure" | "InternalServerError" | "InternalServer" | "ServiceUnavailable" => {
-            Cause::Internal
+            ErrorClass::Internal
         }
         "QueueDoesNotExist"
         | "NonExistentQueue"
@@ -86,8 +86,10 @@ pub(crate) fn cause(code: &str) -> Option<Cause> {
         | "ResourceNotFound"
         | "NotFound"
         | "InvalidAddress"
-        | "UnsupportedOperation" => Cause::Trouble(Trouble::Queue),
-        "AccessDenied" | "AuthorizationError" | "NotAuthorized" | "OptInRequired" => Cause::Trouble(Trouble::Access),
+        | "UnsupportedOperation" => ErrorClass::Trouble(Trouble::Queue),
+        "AccessDenied" | "AuthorizationError" | "NotAuthorized" | "OptInRequired" => {
+            ErrorClass::Trouble(Trouble::Access)
+        }
         "AuthFailure"
         | "ExpiredToken"
         | "InvalidClientTokenId"
@@ -99,7 +101,7 @@ pub(crate) fn cause(code: &str) -> Option<Cause> {
         | "InvalidAccessKeyId"
         | "TokenRefreshRequired"
         | "RequestExpired"
-        | "RequestTimeTooSkewed" => Cause::Trouble(Trouble::Credentials),
+        | "RequestTimeTooSkewed" => ErrorClass::Trouble(Trouble::Credentials),
         "RequestThrottled"
         | "Throttling"
         | "Throttled"
@@ -110,20 +112,20 @@ pub(crate) fn cause(code: &str) -> Option<Cause> {
         | "ProvisionedThroughputExceeded"
         | "SlowDown"
         | "PriorRequestNotComplete"
-        | "OverLimit" => Cause::Trouble(Trouble::Throttled),
+        | "OverLimit" => ErrorClass::Trouble(Trouble::Throttled),
         "InvalidSecurity"
         | "InvalidAction"
         | "MissingAction"
         | "UnknownOperation"
         | "InvalidQueryParameter"
-        | "MalformedQueryString" => Cause::Trouble(Trouble::Endpoint),
+        | "MalformedQueryString" => ErrorClass::Trouble(Trouble::Endpoint),
         // The request was truncated, corrupted or delayed in transit.
-        "MalformedHttpRequest" | "RequestAborted" | "RequestTimeout" => Cause::Trouble(Trouble::Network),
+        "MalformedHttpRequest" | "RequestAborted" | "RequestTimeout" => ErrorClass::Trouble(Trouble::Network),
         // Wants fewer requests, like any other throttling.
-        "KMS.Throttling" | "KMSThrottling" | "KmsThrottled" => Cause::Trouble(Trouble::Throttled),
+        "KMS.Throttling" | "KMSThrottling" | "KmsThrottled" => ErrorClass::Trouble(Trouble::Throttled),
         // KMS.AccessDenied, KMS.Disabled, KMS.InvalidKeyUsage, KMS.InvalidState, KMS.NotFound, KMS.OptInRequired;
         // KmsAccessDenied and so on in JSON, KMSAccessDenied and so on of SNS
-        _ if code.starts_with("KMS") || code.starts_with("Kms") => Cause::Trouble(Trouble::Kms),
+        _ if code.starts_with("KMS") || code.starts_with("Kms") => ErrorClass::Trouble(Trouble::Kms),
         // How the request was put together, and no message is to die for that; and codes of the service model that
         // belong to other operations than sending.
         "EmptyBatchRequest"
@@ -145,11 +147,11 @@ pub(crate) fn cause(code: &str) -> Option<Cause> {
 /// decides first.
 pub(crate) fn entry_fault(code: &str, sender_fault: bool) -> Fault {
     match cause(code) {
-        Some(Cause::Content) if sender_fault => Fault::Message,
+        Some(ErrorClass::Content) if sender_fault => Fault::Message,
         // A content error that is marked as the fault of the service is retried, not permanent.
-        Some(Cause::Content) => Fault::Passing,
-        Some(Cause::Internal) => Fault::Either,
-        Some(Cause::Trouble(trouble)) => Fault::Destination(trouble),
+        Some(ErrorClass::Content) => Fault::Passing,
+        Some(ErrorClass::Internal) => Fault::Either,
+        Some(ErrorClass::Trouble(trouble)) => Fault::Destination(trouble),
         None => Fault::Unknown,
     }
 }
@@ -162,9 +164,9 @@ pub(crate) fn request_fault(failure: &Failure) -> Fault {
         Failure::TimedOut => Fault::Either,
         Failure::NotBuilt => Fault::Unknown,
         Failure::Rejected { code, status } => match code.as_deref().and_then(cause) {
-            Some(Cause::Content) => Fault::Message,
-            Some(Cause::Internal) => Fault::Destination(Trouble::Internal),
-            Some(Cause::Trouble(trouble)) => Fault::Destination(trouble),
+            Some(ErrorClass::Content) => Fault::Message,
+            Some(ErrorClass::Internal) => Fault::Destination(Trouble::Internal),
+            Some(ErrorClass::Trouble(trouble)) => Fault::Destination(trouble),
             None => status_fault(*status),
         },
     }

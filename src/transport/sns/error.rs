@@ -1,7 +1,7 @@
 //! Configuration and connection errors. Each message includes a remedy.
 
 use crate::model::outcome::Trouble;
-use crate::transport::aws::classify::{Cause, Failure, cause};
+use crate::transport::aws::classify::{ErrorClass, Failure, cause};
 use crate::transport::aws::failure::{Failed, remedy};
 use crate::transport::sqs::SqsError;
 
@@ -82,9 +82,9 @@ impl SnsError {
             Failure::NoReply | Failure::TimedOut | Failure::Garbled => Self::Unreachable { arn, problem },
             Failure::NoCredentials => SqsError::NoCredentials.into(),
             Failure::Rejected { code: Some(code), .. } => match cause(&code) {
-                Some(Cause::Trouble(Trouble::Queue)) => Self::TopicMissing { arn, code },
-                Some(Cause::Trouble(Trouble::Access)) => Self::AccessDenied { arn, code },
-                Some(Cause::Trouble(Trouble::Credentials)) => Self::CredentialsRefused(code),
+                Some(ErrorClass::Trouble(Trouble::Queue)) => Self::TopicMissing { arn, code },
+                Some(ErrorClass::Trouble(Trouble::Access)) => Self::AccessDenied { arn, code },
+                Some(ErrorClass::Trouble(Trouble::Credentials)) => Self::CredentialsRefused(code),
                 _ => Self::Check { arn, problem },
             },
             Failure::Rejected { code: None, .. } | Failure::NotBuilt | Failure::SlowCredentials => {

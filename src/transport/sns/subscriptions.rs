@@ -7,7 +7,7 @@ use super::filter::{attribute_names, obstacle};
 use super::subscription::Subscription;
 use crate::model::check::{Check, State};
 use crate::model::outcome::Trouble;
-use crate::transport::aws::classify::{Cause, Failure, cause};
+use crate::transport::aws::classify::{ErrorClass, Failure, cause};
 use crate::transport::aws::failure::Failed;
 use crate::transport::sqs::subscribed;
 use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, OUTBOX_ID};
@@ -82,7 +82,7 @@ async fn of(
 
 pub(super) fn unread(failed: &Failed) -> Check {
     let is_denied = matches!(&failed.failure, Failure::Rejected { code: Some(code), .. }
-        if cause(code) == Some(Cause::Trouble(Trouble::Access)));
+        if cause(code) == Some(ErrorClass::Trouble(Trouble::Access)));
     if is_denied {
         // A dispatcher does not need this permission.
         let finding = "access to the subscriptions is denied: allow sns:ListSubscriptionsByTopic and sns:GetSubscriptionAttributes, or check \

@@ -1,7 +1,7 @@
 //! Configuration and connection errors. Each message includes a remedy.
 
 use crate::model::outcome::Trouble;
-use crate::transport::aws::classify::{Cause, Failure, cause};
+use crate::transport::aws::classify::{ErrorClass, Failure, cause};
 use crate::transport::aws::failure::{Failed, remedy};
 use crate::validation::preflight::MAX_SOURCE_BYTES;
 
@@ -102,9 +102,9 @@ impl SqsError {
             Failure::NoReply | Failure::TimedOut | Failure::Garbled => Self::Unreachable { url, problem },
             Failure::NoCredentials => Self::NoCredentials,
             Failure::Rejected { code: Some(code), .. } => match cause(&code) {
-                Some(Cause::Trouble(Trouble::Queue)) => Self::QueueMissing { url, code },
-                Some(Cause::Trouble(Trouble::Access)) => Self::AccessDenied { url, code },
-                Some(Cause::Trouble(Trouble::Credentials)) => Self::CredentialsRefused(code),
+                Some(ErrorClass::Trouble(Trouble::Queue)) => Self::QueueMissing { url, code },
+                Some(ErrorClass::Trouble(Trouble::Access)) => Self::AccessDenied { url, code },
+                Some(ErrorClass::Trouble(Trouble::Credentials)) => Self::CredentialsRefused(code),
                 _ => Self::Check { url, problem },
             },
             Failure::Rejected { code: None, .. } | Failure::NotBuilt | Failure::SlowCredentials => {

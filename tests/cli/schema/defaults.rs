@@ -118,7 +118,7 @@ async fn a_repair_grants_nothing() {
     let hosted = Hosted::on(Postgres::Latest).await;
     hosted.store.migrate().await.unwrap();
     run(&hosted.store, "DROP FUNCTION outbox_erase").await;
-    assert_eq!(hosted.store.repair().await.unwrap().repaired.len(), 1);
+    assert_eq!(hosted.store.fix_drift().await.unwrap().fixed.len(), 1);
     assert_eq!(hosted.grants().await, [""; 0]);
 }
 

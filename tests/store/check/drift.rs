@@ -1,6 +1,6 @@
 //! Changes to the schema are found, and repaired where that is safe.
 
-use ordered_outbox::internals::Repairs;
+use ordered_outbox::internals::DriftFixes;
 use ordered_outbox::{Check, State, Store};
 use sqlx::Executor as _;
 
@@ -32,8 +32,8 @@ async fn assert_repaired(cases: &[(&str, &str)]) {
         for (change, words) in cases {
             run(store, change).await;
             problem(store, words).await;
-            let repairs = store.repair().await.unwrap();
-            assert!(repairs.repaired.iter().any(|fault| fault.contains(words)), "{change}: {repairs:?}");
+            let repairs = store.fix_drift().await.unwrap();
+            assert!(repairs.fixed.iter().any(|fault| fault.contains(words)), "{change}: {repairs:?}");
             assert_eq!(repairs.remaining, [""; 0], "{change}");
         }
         assert_eq!(troubles(store).await, []);
@@ -151,7 +151,7 @@ async fn unsafe_repairs_are_left_with_a_remedy_that_works() {
         for (change, words) in cases {
             run(store, change).await;
             let finding = problem(store, words).await;
-            assert_eq!(store.repair().await.unwrap().remaining, [finding.as_str()]);
+            assert_eq!(store.fix_drift().await.unwrap().remaining, [finding.as_str()]);
             let start = ["ALTER ", "DROP ", "REVOKE "].iter().filter_map(|verb| finding.find(verb)).min().unwrap();
             run(store, finding[start..].split(';').next().unwrap()).await;
         }
@@ -165,7 +165,7 @@ async fn a_missing_table_is_reported_once() {
     each_outbox(async |_, store| {
         run(store, "DROP TABLE outbox_audit").await;
         let finding = problem(store, "table outbox_audit is missing").await;
-        assert_eq!(store.repair().await.unwrap().remaining, [finding]);
+        assert_eq!(store.fix_drift().await.unwrap().remaining, [finding]);
     })
     .await;
 }
@@ -174,8 +174,8 @@ async fn a_missing_table_is_reported_once() {
 async fn a_constraint_that_rows_violate_is_not_restored() {
     each_outbox(async |_, store| {
         run(store, "ALTER TABLE outbox DROP CONSTRAINT outbox_row_valid; UPDATE outbox SET headers = '1'").await;
-        let repairs = store.repair().await.unwrap();
-        assert!(repairs.repaired.is_empty() && repairs.remaining[0].contains("outbox_headers_object"), "{repairs:?}");
+        let repairs = store.fix_drift().await.unwrap();
+        assert!(repairs.fixed.is_empty() && repairs.remaining[0].contains("outbox_headers_object"), "{repairs:?}");
     })
     .await;
 }
@@ -187,8 +187,8 @@ async fn a_large_table_is_not_scanned_under_a_lock() {
                 SELECT 'a', 'a', repeat('a', 800), '1' FROM generate_series(1, 2100)";
     each_outbox(async |_, store| {
         run(store, grow).await;
-        let repairs = store.repair().await.unwrap();
-        assert!(repairs.repaired.is_empty() && repairs.remaining[0].contains("CONCURRENTLY"), "{repairs:?}");
+        let repairs = store.fix_drift().await.unwrap();
+        assert!(repairs.fixed.is_empty() && repairs.remaining[0].contains("CONCURRENTLY"), "{repairs:?}");
     })
     .await;
 }
@@ -199,10 +199,10 @@ async fn repairs_stop_behind_a_long_transaction() {
         run(store, "ALTER TABLE outbox DISABLE TRIGGER ALL").await;
         let mut long = store.pool().begin().await.unwrap();
         long.execute("LOCK outbox IN ROW EXCLUSIVE MODE").await.unwrap();
-        let remaining = store.repair().await.unwrap().remaining;
+        let remaining = store.fix_drift().await.unwrap().remaining;
         assert_eq!(remaining.iter().filter(|finding| finding.contains("lock timeout")).count(), 1, "{remaining:?}");
         long.rollback().await.unwrap();
-        assert_eq!(store.repair().await.unwrap().repaired.len(), remaining.len());
+        assert_eq!(store.fix_drift().await.unwrap().fixed.len(), remaining.len());
     })
     .await;
 }
@@ -212,7 +212,7 @@ async fn another_role_claims_no_repair() {
     each_outbox(async |database, store| {
         run(store, "REVOKE ALL ON outbox_server FROM PUBLIC; ALTER SEQUENCE outbox_id_seq CACHE 2").await;
         let repairs = as_reader(database).await.repair().await.unwrap();
-        assert_eq!((repairs.repaired.len(), repairs.remaining.len()), (0, 2), "{repairs:?}");
+        assert_eq!((repairs.fixed.len(), repairs.remaining.len()), (0, 2), "{repairs:?}");
     })
     .await;
 }
@@ -253,7 +253,7 @@ async fn a_renamed_schema_is_repaired() {
         run(store, r#"ALTER SCHEMA public RENAME TO "It's a ""\name""#).await;
         let store = Store::connect(&format!("{}?schema=It%27s%20a%20%22%5Cname", database.url()), 3).await.unwrap();
         problem(&store, "search_path TO 'public'").await;
-        store.repair().await.unwrap();
+        store.fix_drift().await.unwrap();
         assert_eq!(troubles(&store).await, []);
         run(&store, "SELECT outbox_enqueue('a', 'a', 'a', '{}')").await;
     })
@@ -272,7 +272,7 @@ async fn harmless_changes_are_no_drift() {
         store.migrate_consumer().await.unwrap();
         let url = format!("{}?options=-c%20quote_all_identifiers%3Don", database.url());
         assert_eq!(troubles(&Store::connect(&url, 3).await.unwrap()).await, []);
-        assert_eq!(store.repair().await.unwrap(), Repairs::default());
+        assert_eq!(store.fix_drift().await.unwrap(), DriftFixes::default());
     })
     .await;
 }

@@ -198,7 +198,7 @@ impl Pipeline {
         }
 
         for Part { store, report, .. } in self.parts() {
-            for finding in schema::repair(store).await?.remaining {
+            for finding in schema::fix_drift(store).await?.remaining {
                 report.warning(&finding);
             }
             // Those of a killed predecessor, which may have had other routes.

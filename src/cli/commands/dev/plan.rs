@@ -10,7 +10,7 @@ use crate::options::routing::DeclaredRoute;
 use crate::options::usage::BadUsage;
 use crate::options::webhook::format;
 use crate::publisher::Routes;
-use crate::runtime::checks::Cause;
+use crate::runtime::checks::StartupCause;
 use crate::runtime::start::StartupFailed;
 use crate::system::{Part, System, findings};
 use crate::transport::inbox::joined;
@@ -78,7 +78,7 @@ impl DevPlan {
             list.push(check.finding);
         }
         if !problems.is_empty() {
-            return Err(StartupFailed { problems, cause: Cause::Usage }.into());
+            return Err(StartupFailed { problems, cause: StartupCause::Usage }.into());
         }
 
         plan.services = system.parts().iter().map(|part| part.service.clone()).collect();

@@ -175,31 +175,31 @@ fn a_code_counts_the_same_in_every_spelling() {
 #[test]
 fn every_code_of_the_api_reference_has_its_cause() {
     let reference = [
-        (Some(Cause::Trouble(Trouble::Access)), "AccessDenied NotAuthorized OptInRequired"),
+        (Some(ErrorClass::Trouble(Trouble::Access)), "AccessDenied NotAuthorized OptInRequired"),
         (None, "BatchEntryIdsNotDistinct EmptyBatchRequest InvalidBatchEntryId TooManyEntriesInBatchRequest"),
         (
-            Some(Cause::Content),
+            Some(ErrorClass::Content),
             "BatchRequestTooLong InvalidAttributeName InvalidMessageContents InvalidParameterCombination \
              InvalidParameterValue MissingParameter RequestEntityTooLarge ValidationError",
         ),
         (
-            Some(Cause::Trouble(Trouble::Credentials)),
+            Some(ErrorClass::Trouble(Trouble::Credentials)),
             "ExpiredToken IncompleteSignature InvalidClientTokenId MissingAuthenticationToken RequestExpired \
              UnrecognizedClient",
         ),
-        (Some(Cause::Internal), "InternalFailure ServiceUnavailable"),
+        (Some(ErrorClass::Internal), "InternalFailure ServiceUnavailable"),
         (
-            Some(Cause::Trouble(Trouble::Endpoint)),
+            Some(ErrorClass::Trouble(Trouble::Endpoint)),
             "InvalidAction InvalidQueryParameter InvalidSecurity MalformedQueryString MissingAction \
              UnknownOperation",
         ),
-        (Some(Cause::Trouble(Trouble::Queue)), "InvalidAddress QueueDoesNotExist UnsupportedOperation"),
+        (Some(ErrorClass::Trouble(Trouble::Queue)), "InvalidAddress QueueDoesNotExist UnsupportedOperation"),
         (
-            Some(Cause::Trouble(Trouble::Kms)),
+            Some(ErrorClass::Trouble(Trouble::Kms)),
             "KmsAccessDenied KmsDisabled KmsInvalidKeyUsage KmsInvalidState KmsNotFound KmsOptInRequired",
         ),
-        (Some(Cause::Trouble(Trouble::Throttled)), "KmsThrottled RequestThrottled Throttling"),
-        (Some(Cause::Trouble(Trouble::Network)), "MalformedHttpRequest RequestAborted RequestTimeout"),
+        (Some(ErrorClass::Trouble(Trouble::Throttled)), "KmsThrottled RequestThrottled Throttling"),
+        (Some(ErrorClass::Trouble(Trouble::Network)), "MalformedHttpRequest RequestAborted RequestTimeout"),
     ];
     for (expected, codes) in reference {
         for code in codes.split(' ') {
