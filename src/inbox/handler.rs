@@ -23,37 +23,34 @@
 //! # }
 //! ```
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
 use futures::future::BoxFuture;
 use humantime::format_duration;
-use sqlx::pool::PoolConnection;
-use sqlx::{Connection as _, PgConnection, PgPool, PgTransaction, Postgres};
+use sqlx::{Connection as _, PgConnection, PgPool, PgTransaction};
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use self::calls::CallRecords;
-use self::pool_share::PoolPlace;
+use self::connection::CallConnection;
 use self::remote::RemoteType;
 use self::report::ErrorHook;
 use self::transaction::{APPLY_FAILED, Applier, Deadline, OVERTIME, ensure_ended};
-use crate::binary::{self, BINARY_HEADER};
 use crate::database_error::describe;
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::publish_error::Origin;
-use crate::model::unordered;
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::schema;
 use crate::store::{Store, StoreError};
 
 pub(crate) mod calls;
+mod connection;
 mod error;
+mod event;
 mod pool_share;
 pub(crate) mod remote;
 pub(crate) mod report;
@@ -61,6 +58,8 @@ pub(crate) mod transaction;
 
 pub use crate::model::cause::Cause;
 pub use error::{FailureKind, HandlerError};
+pub use event::Event;
+pub(crate) use event::EventTimes;
 
 pub(crate) const DESTINATION: &str = "handler";
 
@@ -148,44 +147,6 @@ pub struct Handler<F> {
 impl<F> fmt::Debug for Handler<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Handler").field("source", &self.source).finish_non_exhaustive()
-    }
-}
-
-/// Closes the connection if a call is cancelled. A rollback would wait for the running statement.
-struct CallConnection {
-    connection: PoolConnection<Postgres>,
-    is_reusable: bool,
-    _call: Arc<()>,
-    _place: Option<PoolPlace>,
-}
-
-impl CallConnection {
-    fn new(connection: PoolConnection<Postgres>, calls: &Arc<()>, place: Option<PoolPlace>) -> Self {
-        Self { connection, is_reusable: false, _call: Arc::clone(calls), _place: place }
-    }
-
-    /// Asks the connection whose failure this is, and keeps it only if it is fit for the next call.
-    async fn attribute(mut self, error: HandlerError) -> Failure {
-        // sqlx no longer knows whether a transaction is open there.
-        if error.is_transaction_ended() {
-            return error.into_outcome(false);
-        }
-        if error.is_read_only_in(APPLY_FAILED) {
-            return error.into_outcome(true);
-        }
-
-        // The ping also sends the rollback.
-        let is_connected = self.connection.ping().await.is_ok();
-        self.is_reusable = is_connected && !self.connection.is_in_transaction();
-        error.into_outcome(!is_connected)
-    }
-}
-
-impl Drop for CallConnection {
-    fn drop(&mut self) {
-        if !self.is_reusable {
-            self.connection.close_on_drop();
-        }
     }
 }
 
@@ -440,90 +401,3 @@ impl<F: 'static> Publisher for Handler<F> {
     }
 }
 
-/// A message to apply.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Event {
-    /// The producer's source. With `id`, it identifies the message.
-    pub source: String,
-    /// The id that the producer knows.
-    pub id: String,
-    /// The aggregate type.
-    pub aggregate_type: String,
-    /// The order key.
-    pub aggregate_id: String,
-    /// What happened.
-    pub event_type: String,
-    /// The body as it was received, which need not be JSON. A binary body is Base64 here.
-    pub body: String,
-    /// A [binary body](crate::NewMessage::from_bytes). The header `outbox-binary` has its content type.
-    pub bytes: Option<Vec<u8>>,
-    /// The producer's headers.
-    pub headers: BTreeMap<String, String>,
-    cause: Option<Cause>,
-    pub(crate) times: EventTimes,
-    /// For the second step of a remote function: what its call has returned, as JSON.
-    pub(crate) call_result: Option<String>,
-}
-
-/// When an event was enqueued and first tried, and how often.
-#[derive(Clone, Copy, Debug, Default, Eq)]
-pub(crate) struct EventTimes {
-    pub(crate) enqueued_at: DateTime<Utc>,
-    pub(crate) since_first_try: Duration,
-    pub(crate) earlier_tries: u32,
-}
-
-/// Two deliveries of an event are equal, whenever they take place.
-impl PartialEq for EventTimes {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Event {
-    /// The message whose handler enqueued this one. `None` if it was enqueued outside a handler.
-    #[must_use]
-    pub const fn cause(&self) -> Option<&Cause> {
-        self.cause.as_ref()
-    }
-
-    /// The aggregate id as its producer enqueued it. That of an [unordered](crate::NewMessage::unordered)
-    /// message is stored with the suffix `#ID`, which [`aggregate_id`](Self::aggregate_id) includes.
-    #[must_use]
-    pub fn enqueued_aggregate_id(&self) -> &str {
-        // An inbox appends to an id that it already knows.
-        let id = self.id.split('-').next().and_then(|id| id.parse().ok());
-        id.map_or(&self.aggregate_id, |id| unordered::key(&self.aggregate_id, id))
-    }
-
-    /// A message that was not received from a queue has the identity of its own row.
-    pub(crate) fn new(message: &Message, own_source: &str) -> Result<Self, HandlerError> {
-        let headers = message.headers().map_err(HandlerError::of("the headers are invalid"))?;
-        let mut headers = BTreeMap::from_iter(headers);
-        let bytes = headers.contains_key(BINARY_HEADER).then(|| binary::decode_unless_json(&message.payload));
-
-        let received = headers.remove("outbox:source").zip(headers.remove("outbox:id"));
-        let (source, id) = received.unwrap_or_else(|| (own_source.to_owned(), message.id.to_string()));
-        let written_at = headers.remove("outbox:time").and_then(|time| time.parse().ok());
-        headers.retain(|name, _| !name.starts_with("outbox:"));
-
-        Ok(Self {
-            cause: Cause::take(&mut headers, &id),
-            source,
-            id,
-            aggregate_type: message.aggregate_type.clone(),
-            aggregate_id: message.aggregate_id.clone(),
-            event_type: message.event_type.clone(),
-            body: message.payload.clone(),
-            bytes: bytes.transpose().map_err(HandlerError::permanent)?.flatten(),
-            headers,
-            times: EventTimes {
-                enqueued_at: written_at.unwrap_or(message.created_at),
-                since_first_try: message.first_tried.unwrap_or_default(),
-                earlier_tries: u32::from(message.first_tried.is_some()).max(message.failed_tries.unwrap_or(0)),
-            },
-            call_result: None,
-        })
-    }
-}

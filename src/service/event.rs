@@ -14,7 +14,7 @@ use crate::model::trace::TraceHeaders;
 pub(super) const TEST_SOURCE: &str = "test";
 
 /// An event, as its function gets it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 #[non_exhaustive]
 pub struct Event<T> {
     /// The decoded body.
@@ -38,6 +38,16 @@ pub struct Event<T> {
     /// The vendors' part of that context.
     pub tracestate: Option<String>,
     times: EventTimes,
+}
+
+/// Two deliveries of an event are equal, whenever they take place.
+impl<T: PartialEq> PartialEq for Event<T> {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.source, &self.id, &self.cause) == (&other.source, &other.id, &other.cause)
+            && (&self.aggregate_id, &self.name, &self.payload) == (&other.aggregate_id, &other.name, &other.payload)
+            && (&self.traceparent, &self.tracestate) == (&other.traceparent, &other.tracestate)
+            && self.headers == other.headers
+    }
 }
 
 impl<T> Event<T> {

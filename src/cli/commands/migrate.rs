@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use serde_json::json;
 
-use super::consumer::warn_of_drift;
+use super::consumer::without_inbox::warn_of_drift;
 use crate::cli::output::Output;
 use crate::display::sentence::{safe, sentence};
 use crate::inbox::subscription::{self, Subscription};
