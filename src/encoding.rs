@@ -44,6 +44,17 @@ pub(crate) fn decoded(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     }
 }
 
+/// The text of a PEM file, with each BEGIN at the start of a line. Parsers silently skip any other, as in files that
+/// were joined without a newline, or each with its mark.
+pub(crate) fn pem(bytes: &[u8]) -> Option<String> {
+    const BEGIN: &str = "-----BEGIN ";
+
+    let text = decoded(bytes).ok()?.replace(MARK, "");
+    let lines = text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let text: String = lines.map(|line| line.replace(BEGIN, &format!("\n{BEGIN}")) + "\n").collect();
+    Some(text).filter(|text| text.contains(BEGIN) && !text.contains('\0'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

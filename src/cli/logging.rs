@@ -3,12 +3,11 @@
 use std::io::{self, IsTerminal as _};
 
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::LevelFilter;
 
-use self::filter::Filter;
 use super::output::LogFormat;
+use crate::input::values::entries;
 use crate::options::usage::BadUsage;
-
-mod filter;
 
 /// Libraries that report more at `info` than a person wants to know; a filter that names them wins. `aws_config` is off:
 /// of a credential process that fails, it logs what that printed, which can be a secret. So is `sqlx_postgres::options`: it
@@ -25,8 +24,8 @@ pub(crate) fn init(wanted: &str, format: LogFormat) -> Result<(), BadUsage> {
              `warn,ordered_outbox=debug` to set a level per module"
         ))
     };
-    let directives = directives(&Filter::read(wanted).map_err(refused)?);
-    let filter = EnvFilter::builder().parse(directives).map_err(|error| refused(error.to_string()))?;
+    let filter =
+        EnvFilter::try_new(directives(wanted).map_err(refused)?).map_err(|error| refused(error.to_string()))?;
     // Reporting a failed write would panic on the same closed stream, and end the task that logs.
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).log_internal_errors(false);
     if format == LogFormat::Json {
@@ -38,10 +37,19 @@ pub(crate) fn init(wanted: &str, format: LogFormat) -> Result<(), BadUsage> {
     Ok(())
 }
 
-fn directives(wanted: &Filter) -> String {
-    let directives = wanted.directives();
-    // with less than warnings wanted, the libraries' must not stay
-    if wanted.is_errors_at_most() { directives } else { format!("{QUIET},{directives}") }
+/// A filter for one module keeps the errors of all others.
+fn directives(wanted: &str) -> Result<String, String> {
+    let parts: Vec<_> = entries(wanted).collect();
+
+    // EnvFilter would take a misspelled level for the name of a module, and then log nothing.
+    let mut level = if parts.is_empty() { LevelFilter::INFO } else { LevelFilter::ERROR };
+    for word in parts.iter().filter(|part| !part.contains(['=', '['])) {
+        level = word.parse().map_err(|_| format!("`{word}` is not a log level"))?;
+    }
+
+    // The libraries' warnings must not stay if less than warnings is wanted.
+    let libraries = if level > LevelFilter::ERROR { QUIET } else { "" };
+    Ok(format!("{level},{libraries},{}", parts.join(",").replace("ordered-outbox", "ordered_outbox")))
 }
 
 #[cfg(test)]
@@ -50,12 +58,18 @@ mod tests {
 
     #[test]
     fn who_wants_errors_only_gets_no_warnings_of_libraries() {
-        let directives = |wanted| directives(&Filter::read(wanted).unwrap());
-        for wanted in ["error", "off", " ERROR ", "critical"] {
-            assert!(["error", "off"].contains(&directives(wanted).as_str()), "{wanted}");
+        for (wanted, has_warnings) in [("error", false), ("off", false), (" WARN ", true), ("", true)] {
+            assert_eq!(directives(wanted).unwrap().contains(QUIET), has_warnings, "{wanted}");
         }
-        for wanted in ["info", "warn", "error,sqlx=debug"] {
-            assert_eq!(directives(wanted), format!("{QUIET},{wanted}"));
-        }
+    }
+
+    #[test]
+    fn a_module_filter_keeps_the_errors_of_other_modules() {
+        assert_eq!(directives("ordered-outbox=debug").unwrap(), "error,,ordered_outbox=debug");
+    }
+
+    #[test]
+    fn a_word_that_is_no_level_is_refused_by_its_name() {
+        assert_eq!(directives("info,warning"), Err("`warning` is not a log level".to_owned()));
     }
 }

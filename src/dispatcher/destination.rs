@@ -277,10 +277,10 @@ pub(super) mod tests {
     use super::*;
     use crate::dispatcher::capacity::tests::claimed_message;
     use crate::message::MessageId;
-    use crate::model::config::DispatcherConfig;
     use crate::model::backoff::Backoff;
+    use crate::model::config::DispatcherConfig;
     use crate::model::outcome::Trouble;
-    use crate::publisher::{Publisher, Limits, RecordingPublisher};
+    use crate::publisher::{Limits, Publisher, RecordingPublisher};
 
     const PAUSE: Backoff = Backoff { base: Duration::from_secs(1), cap: Duration::from_secs(1) };
 

@@ -400,4 +400,3 @@ impl<F: 'static> Publisher for Handler<F> {
         outcomes
     }
 }
-

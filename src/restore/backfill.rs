@@ -253,7 +253,8 @@ impl Backfill {
         let logins = Logins::only(&self.destination, self.login.clone(), 1);
         let inbox = InboxPublisher::new(&Routes::All(self.destination.clone()), logins, source);
 
-        let run = Run::acquire(&producer.store, id, Some(mandate.rate), stop.clone(), observe).await.map_err(at(subject))?;
+        let run =
+            Run::acquire(&producer.store, id, Some(mandate.rate), stop.clone(), observe).await.map_err(at(subject))?;
         let result = Box::pin(run.publish(&inbox)).await;
         inbox.disconnect().await;
 

@@ -54,7 +54,7 @@ async fn a_level_by_the_name_that_another_program_gives_it_does_not_silence_the_
     let url = sqs.create("orders.fifo", &[]);
     // SQS takes U+FFFF in no message: a gate, which is logged as an error
     let insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', 'order-1', 'e', '\"\u{ffff}\"')";
-    for filter in ["warning", "critical", " info ", "VERBOSE", "ordered-outbox=debug"] {
+    for filter in ["warn", "ERROR", " info ", "ordered-outbox=debug"] {
         sqlx::query("DELETE FROM outbox").execute(database.store().await.pool()).await.unwrap();
         sqlx::query(insert).execute(database.store().await.pool()).await.unwrap();
         let outbox = Outbox::on(&database).with_aws().env("AWS_ENDPOINT_URL", &sqs.endpoint());

@@ -76,4 +76,3 @@ fn aggregate_type(text: &str) -> Result<String, String> {
 fn listed_types(names: &[String]) -> String {
     display::consumers::types(names.iter().map(|name| Some(name.as_str()).filter(|name| *name != ALL_TYPES)))
 }
-

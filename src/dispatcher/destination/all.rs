@@ -1,9 +1,5 @@
 //! All destinations of a dispatcher, and what may be claimed for them.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
-use tokio::time::Instant;
 use super::attribution::Attribution;
 use super::bottleneck::{BottleneckMeter, FailureRun};
 use super::breaker::Breaker;
@@ -11,6 +7,7 @@ use super::limit::ConcurrencyLimit;
 use super::outages::Outages;
 use super::policy::{Concurrency, Policy, Prefetch, TypeSet};
 use super::retries::Retries;
+use super::{DestinationState, LastSuccess, LockedState, lock};
 use crate::message::Message;
 use crate::model::backoff::Backoff;
 use crate::model::bottleneck::{Decrease, HandlerLoad};
@@ -18,7 +15,10 @@ use crate::model::config::DispatcherConfig;
 use crate::publisher::{Destination, Publisher};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::LogRateLimiter;
-use super::{DestinationState, LastSuccess, LockedState, lock};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+use tokio::time::Instant;
 
 /// All destinations that the dispatcher has met.
 #[derive(Debug)]
@@ -68,7 +68,11 @@ impl Destinations {
     }
 
     /// Chooses the destination's policy when it is first met.
-    pub(in crate::dispatcher) fn target(&self, destination: &Destination, publisher: &impl Publisher) -> Arc<DestinationState> {
+    pub(in crate::dispatcher) fn target(
+        &self,
+        destination: &Destination,
+        publisher: &impl Publisher,
+    ) -> Arc<DestinationState> {
         let mut targets = lock(&self.targets);
         let target =
             targets.entry(destination.clone()).or_insert_with(|| Arc::new(self.new_target(destination, publisher)));
@@ -228,4 +232,3 @@ impl Destinations {
         }
     }
 }
-

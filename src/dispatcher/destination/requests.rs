@@ -1,11 +1,11 @@
 //! What the start and the end of a request tell a destination's breakers, limit and attribution.
 
-use tokio::time::Instant;
 use super::attribution::{FinishedRequest, Judgement, RequestHistory};
 use super::breaker::{BreakerSignal, BreakerTransition};
 use super::limit::RequestEnding;
 use super::outages::Outage;
 use super::retries::{Finished, RetryStart};
+use super::{DestinationState, LockedState, lock};
 use crate::message::Message;
 use crate::model::bottleneck::DecreaseCause;
 use crate::model::outcome::{Outcome, Trouble, without_response};
@@ -14,7 +14,7 @@ use crate::model::target::HoldKind;
 use crate::publisher::Publisher;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::repeated;
-use super::{DestinationState, LockedState, lock};
+use tokio::time::Instant;
 
 /// The state of a destination when a request started.
 #[derive(Clone, Copy, Debug)]
@@ -239,4 +239,3 @@ impl DestinationState {
         self.outages.observe(HoldKind::Queue, destination.label(), outage);
     }
 }
-

@@ -1,12 +1,12 @@
 //! The connection of one call, which returns to the pool only if it is fit for the next.
 
-use std::sync::Arc;
-use sqlx::pool::PoolConnection;
-use sqlx::{Connection as _, Postgres};
-use super::pool_share::PoolPlace;
-use super::transaction::APPLY_FAILED;
 use super::Failure;
 use super::error::HandlerError;
+use super::pool_share::PoolPlace;
+use super::transaction::APPLY_FAILED;
+use sqlx::pool::PoolConnection;
+use sqlx::{Connection as _, Postgres};
+use std::sync::Arc;
 
 /// Closes the connection if a call is cancelled. A rollback would wait for the running statement.
 pub(super) struct CallConnection {
@@ -45,4 +45,3 @@ impl Drop for CallConnection {
         }
     }
 }
-

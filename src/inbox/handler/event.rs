@@ -1,16 +1,16 @@
 //! A message as an untyped function gets it.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-use chrono::{DateTime, Utc};
-use sqlx::Connection as _;
-use tracing::Instrument as _;
+use super::error::HandlerError;
 use crate::binary::{self, BINARY_HEADER};
 use crate::message::Message;
+use crate::model::cause::Cause;
 use crate::model::unordered;
 use crate::publisher::Publisher;
-use super::error::HandlerError;
-use crate::model::cause::Cause;
+use chrono::{DateTime, Utc};
+use sqlx::Connection as _;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tracing::Instrument as _;
 
 /// A message to apply.
 #[derive(Clone, Debug, Default, Eq)]

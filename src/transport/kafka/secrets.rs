@@ -95,16 +95,11 @@ fn password(bytes: &[u8]) -> Result<String, String> {
 }
 
 fn pem(bytes: &[u8]) -> Result<String, String> {
-    const BEGIN: &str = "-----BEGIN ";
-    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "");
-    if !text.contains(BEGIN) || text.contains('\0') {
-        return Err("is not PEM: convert DER with `openssl x509 -inform der` or `openssl pkey -inform der`, PKCS#12 \
-                    with `openssl pkcs12 -nodes`, or a Java truststore with `keytool -list -rfc`"
-            .to_owned());
-    }
-    // OpenSSL sees only a BEGIN at the start of a line, and files are joined without a newline.
-    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-    Ok(lines.map(|line| line.replace(BEGIN, &format!("\n{BEGIN}")) + "\n").collect())
+    crate::encoding::pem(bytes).ok_or_else(|| {
+        "is not PEM: convert DER with `openssl x509 -inform der` or `openssl pkey -inform der`, PKCS#12 with \
+         `openssl pkcs12 -nodes`, or a Java truststore with `keytool -list -rfc`"
+            .to_owned()
+    })
 }
 
 #[cfg(test)]

@@ -84,9 +84,6 @@ pub(crate) fn check_region(
     url: &str,
     queue: &QueueUrl,
 ) -> Result<String, SqsError> {
-    if !has_endpoint && queue.has_invalid_port() {
-        return Err(SqsError::MalformedUrl { url: shown(url), problem: "has an invalid port" });
-    }
     let configured = configured.ok_or(SqsError::NoRegion)?.to_owned();
     match queue.region() {
         Some(actual) if actual == configured => Ok(configured),

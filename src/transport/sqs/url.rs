@@ -1,11 +1,8 @@
 //! Validates SQS queue URLs and derives their region and endpoint.
 
-use url::{ParseError, Url};
+use url::{ParseError, Position, Url};
 
 /// A syntactically valid queue URL.
-///
-/// With a configured endpoint the URL only names the queue, and its host and port can be anything.
-/// [`Url`] would reject some of those.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QueueUrl {
     /// Scheme, host and port.
@@ -16,37 +13,35 @@ pub(crate) struct QueueUrl {
 
 impl QueueUrl {
     /// The error is a sentence fragment that describes the problem.
-    pub(crate) fn parse(url: &str) -> Result<Self, &'static str> {
-        let Some(rest) = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")) else {
+    pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
+        // The parser would correct these silently, but requests name the queue as it is written.
+        let Some(rest) = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://")) else {
             return Err("does not begin with https:// or http://");
         };
-        if !url.bytes().all(|b| b.is_ascii_graphic()) {
+        if !text.bytes().all(|b| b.is_ascii_graphic()) {
             return Err("contains whitespace or a non-ASCII character");
-        }
-        // An unescaped slash in a password would make the rest of it part of the path.
-        if rest.contains('@') {
+        } else if rest.contains('@') {
             return Err("contains a user name or password");
+        } else if rest.starts_with('/') {
+            return Err("names no host");
         }
 
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let host = authority.split_once(':').map_or(authority, |(host, _)| host);
+        let url = Url::parse(text).map_err(|error| match error {
+            ParseError::EmptyHost => "names no host",
+            ParseError::InvalidPort => "has an invalid port",
+            _ => "has an invalid host",
+        })?;
+        let path = url.path().trim_start_matches('/');
         let (account, name) = path.rsplit_once('/').unwrap_or_default();
 
-        if rest.contains(['?', '#']) {
+        if url.query().or(url.fragment()).is_some() {
             Err("contains a query or a fragment")
-        } else if host.is_empty() {
-            Err("names no host")
         } else if account.is_empty() || name.is_empty() {
             Err("lacks the account or queue name")
         } else {
-            let origin = url[..url.len() - path.len() - 1].to_owned();
-            Ok(Self { origin, host: host.to_ascii_lowercase(), path: path.to_owned() })
+            let host = url.host_str().unwrap_or_default().to_owned();
+            Ok(Self { origin: url[..Position::BeforePath].to_owned(), host, path: path.to_owned() })
         }
-    }
-
-    /// Whether the URL names an endpoint whose port no request can reach.
-    pub(crate) fn has_invalid_port(&self) -> bool {
-        self.endpoint().is_some_and(|endpoint| Url::parse(endpoint) == Err(ParseError::InvalidPort))
     }
 
     /// Whether the name is one that only a FIFO queue can have, and every FIFO queue has.

@@ -157,11 +157,5 @@ fn certificates(kind: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>,
 
 fn read(kind: &str, path: &Path) -> Result<Vec<u8>, WebhookError> {
     let bytes = read_bytes(path, MAX_BYTES).map_err(|problem| invalid(kind, path, &problem))?;
-    // The parser would skip a certificate whose BEGIN does not start a line, as in files that were joined.
-    let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "").replace('\r', "\n");
-    let lines = text.lines().map(|line| match line.trim() {
-        comment if comment.starts_with('#') => String::new(),
-        line => line.replace("-----BEGIN ", "\n-----BEGIN ") + "\n",
-    });
-    Ok(lines.collect::<String>().into_bytes())
+    Ok(crate::encoding::pem(&bytes).unwrap_or_default().into_bytes())
 }

@@ -1,12 +1,12 @@
 //! The subcommands of `outbox consumer` for the database of a consumer without an inbox.
 
-use clap::Subcommand;
 use crate::cli::output::Output;
 use crate::display::text::one_line;
 use crate::options::database::DatabaseArgs;
 use crate::store::Store;
 use crate::without_inbox;
 use crate::without_inbox::Resolution;
+use clap::Subcommand;
 
 mod assign;
 mod audit;
