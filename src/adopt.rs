@@ -33,11 +33,8 @@ mod trial;
 mod trigger;
 
 pub(crate) use installed::Installed;
-#[doc(hidden)]
 pub use mapping::{Decisions, Encoding, Mapping};
-#[doc(hidden)]
 pub use plan::Plan;
-#[doc(hidden)]
 pub use removal::Removal;
 pub use removal::{take_back, take_back_script};
 pub use trial::{Refused, Unsorted};

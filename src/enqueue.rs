@@ -7,7 +7,8 @@ use crate::database_error::describe;
 use crate::message::{BODY_HEADER, MessageId, NewMessage, TEXT_BODY};
 use crate::validation::{MAX_BYTES, attributes_size, check_new_attributes, payload_size, text_body_size};
 
-pub use crate::validation::{InvalidMessage, MAX_AGGREGATE_ID_CHARS, check_aggregate_id, check_headers, check_payload};
+pub use crate::validation::InvalidMessage;
+use crate::validation::{MAX_AGGREGATE_ID_CHARS, check_aggregate_id};
 
 /// What an unordered message adds to its aggregate id: `#` and its own id, which has up to 19 digits.
 const OWN_ID_CHARS: usize = 20;

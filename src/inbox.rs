@@ -223,13 +223,3 @@ fn as_ascii(json: &str) -> String {
     }
     ascii
 }
-
-impl Store {
-    /// Whether this installation is an inbox.
-    ///
-    /// # Errors
-    /// The statement failed.
-    pub async fn is_inbox(&self) -> Result<bool, StoreError> {
-        is_inbox(self).await
-    }
-}

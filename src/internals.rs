@@ -19,6 +19,8 @@ pub use crate::dispatcher::tasks::parking::{Parked, Swept};
 pub use crate::dispatcher::tasks::purge::Purged;
 use crate::dispatcher::tasks::recovery;
 pub use crate::inbox::Receipt;
+pub use crate::inspect::audit::{Answered, AuditFilter};
+pub use crate::inspect::gates::{Gate, GateOrder};
 pub use crate::inspect::history::{History, HistoryPart};
 pub use crate::inspect::lookup::Access;
 pub use crate::inspect::sample::{PastSample, Sample};
@@ -28,22 +30,39 @@ pub use crate::inspect::verify::found::{
     Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified,
 };
 use crate::message::{Message, MessageId, Status};
+use crate::model::check::Check;
 pub use crate::model::check::DriftFixes;
+pub use crate::model::config::DEDUPLICATION_WINDOW;
 pub use crate::model::fingerprint::Fingerprint;
 pub use crate::model::outcome::Verdict;
+use crate::model::outcome::{Outcome, Patience};
 pub use crate::model::publish_error::Origin;
-use crate::model::target::Death;
+pub use crate::model::target::Death;
+pub use crate::operator::hold::Hold;
 pub use crate::operator::recover::{Recovered, Untried};
 use crate::operator::replacement::{NewFields, Replacement, replace_head};
+pub use crate::operator::resolution::Replaced;
 use crate::operator::resolution::{self, Answer, AnswerError};
+use crate::publisher::Limits;
 pub use crate::registry::InTrouble;
 pub use crate::registry::agreement::check_route_conflicts;
 pub use crate::registry::lease::RouteConflict;
+pub use crate::schema::roles::InvalidRolePrefix;
+pub use crate::schema::script::Script;
 pub use crate::schema::source::{NewSource, SourceError};
-use crate::store::{Session, Store, StoreError, failed};
+pub use crate::schema::{RolePrefix, RolesError, known_version};
+pub use crate::store::bounds::Position;
+pub use crate::store::session::Session;
+use crate::store::{Store, StoreError, failed};
 pub use crate::telemetry::metrics;
+pub use crate::without_inbox::marks::{Assignment, AuditRecord, LateMessage, Refusal, Resolution};
 
 mod methods;
+
+/// What `outbox adopt` runs.
+pub mod adopt {
+    pub use crate::adopt::*;
+}
 
 /// The statements that `build.rs` composes, with positional parameters.
 pub mod sql {
@@ -86,6 +105,23 @@ impl Settlement {
     pub fn with_lease_version(self, lease_version: i64) -> Self {
         Self { lease_version, ..self }
     }
+}
+
+/// The verdict of the retry policy for a broker, without any wait after an outage.
+#[must_use]
+pub fn verdict(patience: &Patience, message: &Message, outcome: Outcome) -> Option<Verdict> {
+    patience.verdict(message, outcome, Duration::ZERO)
+}
+
+/// How many messages of these sizes fit into one request.
+pub fn fit(limits: Limits, sizes: impl IntoIterator<Item = usize>) -> usize {
+    limits.fit(sizes)
+}
+
+/// A check as `outbox check --strict` counts it.
+#[must_use]
+pub fn strict(check: Check) -> Check {
+    check.strict()
 }
 
 /// Claims as for a broker.

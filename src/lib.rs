@@ -83,6 +83,7 @@
 //! | A service that sends and handles typed events | the module [`service`] |
 //! | Untyped messages, a pipeline of your own, or another broker | the [guide to the engine](engine_guide) |
 //! | A consumer with its own receive loop | the module [`without_inbox`] |
+//! | An operator's tool of your own | the modules [`operator`] and [`reconcile`] |
 //! | The tutorial, the guides and the runbook | the manual, whose contents are in `docs/SUMMARY.md` |
 //! | The promises P1 to P13, and their limits | `docs/reference/guarantees.md` |
 //! | What can change in a release | `docs/reference/stability.md` |
@@ -114,7 +115,7 @@ mod database_error;
 #[cfg(any(feature = "config-file", feature = "webhook"))]
 mod encoding;
 pub mod enqueue;
-pub mod message;
+mod message;
 pub mod service;
 mod validation;
 pub mod without_inbox;
@@ -128,7 +129,7 @@ mod console;
 #[cfg(feature = "dispatcher")]
 mod consumers;
 #[cfg(feature = "dispatcher")]
-pub mod dispatcher;
+mod dispatcher;
 #[cfg(feature = "dispatcher")]
 mod display;
 #[cfg(feature = "dispatcher")]
@@ -175,28 +176,25 @@ mod telemetry;
 #[cfg(feature = "dispatcher")]
 mod transport;
 
-/// Schema migrations, version checks and database roles.
+/// The results and errors of [`Store::migrate`] and [`Store::check_schema`].
 #[cfg(feature = "dispatcher")]
 pub mod migrate {
-    #[doc(hidden)]
-    pub use crate::schema::Script;
-    #[doc(inline)]
-    pub use crate::schema::{
-        InvalidRolePrefix, MigrateError, Migrated, POSTGRES_VERSIONS, RolePrefix, RolesError, SchemaError, check,
-        create_consumer, grant_roles, known_version, run,
-    };
+    pub use crate::schema::{MigrateError, Migrated, SchemaError};
+}
 
-    #[doc(hidden)]
-    pub mod adopt {
-        pub use crate::adopt::*;
-    }
+/// The parts of a [`DispatcherConfig`].
+#[cfg(feature = "dispatcher")]
+pub mod config {
+    pub use crate::model::backoff::Backoff;
+    pub use crate::model::config::{ConfigError, DispatcherConfig};
+    pub use crate::model::outcome::Patience;
 }
 
 pub use binary::NotBase64;
 #[doc(inline)]
 pub use enqueue::{EnqueueError, enqueue, enqueue_many};
 #[doc(inline)]
-pub use message::{Message, MessageId, NewMessage, Status};
+pub use message::{Message, MessageId, NewMessage, Status, UnknownStatus};
 
 #[cfg(feature = "cli")]
 #[doc(hidden)]
@@ -207,7 +205,7 @@ pub use {
     dispatcher::{Dispatcher, DispatcherError, Summary},
     inbox::handler,
     model::check::{Check, State},
-    model::config::{self, ConfigError, DispatcherConfig},
+    model::config::{ConfigError, DispatcherConfig},
     model::outcome::{Outcome, Trouble},
     model::publish_error::PublishError,
     publisher::Publisher,

@@ -117,8 +117,7 @@ impl Monitor {
     }
 
     /// Reports ready from now on, in a process that only exports metrics.
-    #[doc(hidden)]
-    pub fn expect_no_dispatcher(&self) {
+    pub(crate) fn expect_no_dispatcher(&self) {
         let _first = self.dispatcher.set(None);
     }
 

@@ -19,9 +19,7 @@ mod erase;
 mod error;
 pub(crate) mod hold;
 mod late;
-// For `outbox move`.
-#[doc(hidden)]
-pub mod moves;
+pub(crate) mod moves;
 mod obstacle;
 pub(crate) mod overrides;
 pub(crate) mod recover;

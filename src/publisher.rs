@@ -217,7 +217,6 @@ pub trait Publisher: Send + Sync + 'static {
     }
 
     /// The size of the connection pool in this process, if each request needs one of its connections.
-    #[doc(hidden)]
     fn pool_size(&self, _destination: &Destination) -> Option<u32> {
         None
     }

@@ -41,10 +41,10 @@ pub(crate) mod install;
 pub(crate) mod pause;
 #[cfg(feature = "config-file")]
 pub(crate) mod role_prefix;
-mod roles;
+pub(crate) mod roles;
 #[cfg(feature = "config-file")]
 pub(crate) mod row_security;
-mod script;
+pub(crate) mod script;
 mod seal;
 pub(crate) mod source;
 
@@ -65,13 +65,11 @@ pub(crate) use roles::{RoleStanding, extend_roles, responder_statement, standing
 pub(crate) use script::{Membership, grant_memberships};
 pub(crate) use source::{check_identity, own_source, set_source, source};
 
-pub use install::create_consumer;
-pub use roles::{InvalidRolePrefix, RolePrefix, RolesError, grant_roles};
-#[doc(hidden)]
-pub use script::Script;
+pub use roles::{RolePrefix, RolesError};
+pub(crate) use script::Script;
 
 /// Lowest and highest PostgreSQL major version this is tested on.
-pub const POSTGRES_VERSIONS: std::ops::RangeInclusive<i32> = 15..=19;
+pub(crate) const POSTGRES_VERSIONS: std::ops::RangeInclusive<i32> = 15..=19;
 
 /// SQLSTATE of a table that does not exist.
 const UNDEFINED_TABLE: &str = "42P01";
@@ -174,7 +172,7 @@ pub fn known_version() -> i64 {
 ///
 /// # Errors
 /// The server is too old, the schema requires a newer program, or a statement failed.
-pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
+pub(crate) async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
     let found = sqlx::query_file_scalar!("src/schema/sql/server_version.sql").fetch_one(pool).await?;
     if found < *POSTGRES_VERSIONS.start() {
         return Err(MigrateError::ServerTooOld { found });
@@ -271,7 +269,7 @@ pub(crate) fn is_lock_conflict(error: &sqlx::Error) -> bool {
 ///
 /// # Errors
 /// The schema is missing, older, or requires a newer program; or the query failed.
-pub async fn check(database: impl PgExecutor<'_>) -> Result<(), SchemaError> {
+pub(crate) async fn check(database: impl PgExecutor<'_>) -> Result<(), SchemaError> {
     let known = known_version();
     match installed(database).await? {
         None => Err(SchemaError::Unmigrated),

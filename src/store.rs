@@ -25,30 +25,26 @@ pub(crate) mod health;
 mod login;
 pub(crate) mod pool;
 pub(crate) mod refusal;
-mod session;
+pub(crate) mod session;
 mod shared;
 mod tls;
 pub(crate) mod url;
 
-#[doc(hidden)]
-pub use bounds::Position;
+pub(crate) use bounds::Position;
 pub use error::StoreError;
 pub(crate) use error::{failed, has_sqlstate};
 pub use login::{Account, Login, Said};
 pub(crate) use login::{Address, is_refused};
-#[doc(hidden)]
-pub use session::Session;
+pub(crate) use session::Session;
 
 #[doc(inline)]
 pub use {
-    crate::inbox::Received,
-    crate::inspect::audit::{Answered, AuditFilter},
-    crate::inspect::gates::{Gate, GateFilter, GateOrder},
+    crate::inspect::gates::GateFilter,
     crate::inspect::show::{Head, HeldBy},
-    crate::model::target::{Death, HoldKind},
-    crate::operator::hold::{Hold, HoldError},
+    crate::model::target::HoldKind,
+    crate::operator::hold::HoldError,
     crate::operator::replacement::NewFields,
-    crate::operator::resolution::{Answer, AnswerError, NewContents, Overtaken, Replaced},
+    crate::operator::resolution::{Answer, AnswerError, NewContents, Overtaken},
     crate::resend::records::Resend,
 };
 
@@ -164,8 +160,7 @@ impl Store {
     ///
     /// # Errors
     /// The database is unavailable.
-    #[doc(hidden)]
-    pub async fn transaction(&self) -> Result<Transaction<'static, Postgres>, sqlx::Error> {
+    pub(crate) async fn transaction(&self) -> Result<Transaction<'static, Postgres>, sqlx::Error> {
         Box::pin(self.begin()).await
     }
 

@@ -12,8 +12,8 @@ mod payload;
 #[cfg(feature = "dispatcher")]
 pub(crate) mod preflight;
 
-pub use headers::check_headers;
-pub use payload::check_payload;
+pub(crate) use headers::check_headers;
+pub(crate) use payload::check_payload;
 #[cfg(feature = "dispatcher")]
 pub(crate) use payload::has_surrogate_escape;
 pub(crate) use payload::{payload_size, text_body_size};
@@ -37,7 +37,7 @@ pub(crate) const MAX_BYTES: usize = 1 << 20;
 
 /// Maximum length of an SQS message group id, in characters. Source: the SQS API reference,
 /// `SendMessageBatchRequestEntry`.
-pub const MAX_AGGREGATE_ID_CHARS: usize = 128;
+pub(crate) const MAX_AGGREGATE_ID_CHARS: usize = 128;
 
 /// Why a message failed validation. Nothing was written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -109,7 +109,7 @@ pub enum InvalidMessage {
 ///
 /// # Errors
 /// The id is empty, too long, or contains an invalid character.
-pub fn check_aggregate_id(aggregate_id: &str) -> Result<(), InvalidMessage> {
+pub(crate) fn check_aggregate_id(aggregate_id: &str) -> Result<(), InvalidMessage> {
     if aggregate_id.is_empty() {
         return Err(InvalidMessage::Empty("aggregate_id"));
     }

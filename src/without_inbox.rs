@@ -20,8 +20,7 @@ pub use deduplicate::{Arrival, admitted, deduplicate};
 pub use delivery::{Delivery, InvalidDelivery};
 pub use envelope::Envelope;
 #[cfg(feature = "dispatcher")]
-#[doc(hidden)]
-pub use marks::{Assignment, AuditRecord, LateMessage, Refusal, Resolution};
+pub(crate) use marks::{Assignment, AuditRecord, LateMessage, Refusal, Resolution};
 
 /// SQL that creates a consumer's tables and functions, as `outbox migrate --consumer` does. It is
 /// idempotent and preserves what an earlier version created.

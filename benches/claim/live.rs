@@ -49,7 +49,7 @@ impl Live {
             took += start.elapsed();
             assert_eq!((claim.messages.len(), is_short), (SMALL_CLAIM, true));
             self.look = Look::after(&claim.window, BATCH);
-            ours::finish(&mut self.store.session(), &claim.messages).await;
+            ours::finish(&mut self.store.new_session(), &claim.messages).await;
         }
         took
     }

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use ordered_outbox::internals;
+use ordered_outbox::internals::Position;
 use ordered_outbox::internals::{Look, Survey};
-use ordered_outbox::store::Position;
 use sqlx::PgConnection;
 
 use bench_support::database::{Database, execute};
@@ -35,7 +35,7 @@ impl Snapshot {
 
     /// The time of so many claims. Writing and finalizing their messages is not timed.
     pub(crate) async fn take(&mut self, claims: u64) -> Duration {
-        let (mut session, mut took) = (self.survey.store().session(), Duration::ZERO);
+        let (mut session, mut took) = (self.survey.store().new_session(), Duration::ZERO);
         for nth in 0..claims {
             let now = sqlx::query_scalar("SELECT now()").fetch_one(&mut self.connection).await.unwrap();
             execute(&mut self.connection, &Table::even(BATCH.into(), 1).statements[0]).await;

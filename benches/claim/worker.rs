@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{BrokerClaims, Claim, ClaimRequest, Cursor, Look, Survey};
-use ordered_outbox::store::{Position, Session};
+use ordered_outbox::internals::{BrokerClaims, Claim, ClaimRequest, Cursor, Look, Position, Session, Survey};
 use ordered_outbox::{MessageId, internals};
 use sqlx::PgPool;
 use tokio::time::Instant;
@@ -85,7 +84,7 @@ pub(crate) struct Ours {
 impl Ours {
     async fn connect(database: &Database) -> Self {
         let mut survey = Survey::new(database.store(2).await, SLOW_SCAN);
-        let mut session = survey.store().session();
+        let mut session = survey.store().new_session();
         // A claim that scans no row and a first step of the bounds open both connections.
         let request = ours::request(Look::from_the_front(0));
         assert!(internals::claim_in(&mut session, &request).await.unwrap().messages.is_empty());

@@ -1,10 +1,8 @@
 //! Our claim and finalize, as the dispatcher makes them.
 
-use std::time::Duration;
-
 use ordered_outbox::config::Patience;
+use ordered_outbox::internals::Session;
 use ordered_outbox::internals::{self, ClaimRequest, Finalized, Look, Settlement};
-use ordered_outbox::store::Session;
 use ordered_outbox::{DispatcherConfig, Message};
 
 use super::{BATCH, accepting};
@@ -37,7 +35,7 @@ pub async fn finish(session: &mut Session, messages: &[Message]) {
         .map(|(place, message)| {
             let behind = messages.get(place + 1);
             let ends_lane = behind.is_none_or(|behind| behind.aggregate_id != message.aggregate_id);
-            let done = Patience::default().verdict(message, accepting::accepted(), Duration::ZERO);
+            let done = internals::verdict(&Patience::default(), message, accepting::accepted());
             Settlement::tried(message, done.expect("published is a verdict")).ending_lane(ends_lane)
         })
         .collect();

@@ -17,7 +17,7 @@ use self::retries::{Retries, RetryBudget};
 use crate::message::Message;
 use crate::model::bottleneck::{Bottleneck, DecreaseCause};
 use crate::model::outcome::{Outcome, Trouble};
-use crate::publisher::{Destination, Publisher};
+use crate::publisher::Destination;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::LogRateLimiter;
 

@@ -297,14 +297,3 @@ async fn suspects(store: &Store) -> Result<(Vec<MessageId>, bool), StoreError> {
     let row = query.fetch_one(store.executor()).await.map_err(failed("search for unapplied messages"))?;
     Ok((row.ids, row.unverified))
 }
-
-impl Store {
-    /// Whether a message of this inbox is done only with its record; see
-    /// [`require_apply`](Self::require_apply).
-    ///
-    /// # Errors
-    /// The statement failed.
-    pub async fn requires_apply(&self) -> Result<bool, StoreError> {
-        requires_apply(self).await
-    }
-}

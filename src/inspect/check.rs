@@ -382,18 +382,6 @@ impl Store {
     pub async fn checks(&self) -> Vec<Check> {
         checks(self).await
     }
-
-    /// Checks the `DELETE` privileges needed for [retention](crate::DispatcherConfig::retention).
-    /// Read-only, with a 15 s timeout.
-    pub async fn check_retention(&self) -> Check {
-        check_retention(self).await
-    }
-
-    /// Checks for waiting messages of other aggregate types, which a dispatcher with only these
-    /// routes would never send. Read-only, with a 15 s timeout.
-    pub async fn check_routes(&self, aggregate_types: &[String]) -> Check {
-        check_routes(self, aggregate_types).await
-    }
 }
 
 #[cfg(test)]

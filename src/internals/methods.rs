@@ -7,12 +7,10 @@ use super::{
     NewSource, Original, Parked, PastSample, Purged, Receipt, Recovered, RouteConflict, Row, Sample, SourceError,
     Stats, Swept, Verification, Verified,
 };
+use super::{Answered, AuditFilter, Death, Gate, GateOrder, Hold, Position, Replaced, Session};
 use crate::message::MessageId;
 use crate::model::check::Check;
-use crate::store::{
-    Answered, AuditFilter, Death, Gate, GateFilter, GateOrder, Head, Hold, HoldError, HoldKind, Overtaken, Position,
-    Replaced, Session, Store, StoreError,
-};
+use crate::store::{GateFilter, Head, HoldError, HoldKind, Overtaken, Store, StoreError};
 use crate::without_inbox::{self, Assignment, LateMessage, Refusal, Resolution};
 use crate::{dispatcher, inbox, inspect, operator, registry, schema};
 
@@ -58,6 +56,10 @@ forward! {
     route_conflicts() -> Result<Vec<RouteConflict>, StoreError> = registry::lease;
     find_received(source: Option<&str>, producer_id: &str) -> Result<Vec<Receipt>, StoreError> = inbox;
     arrivals(sent: &[Row], sources: &[String]) -> Result<Vec<Receipt>, StoreError> = inspect::lookup;
+    is_inbox() -> Result<bool, StoreError> = inbox;
+    requires_apply() -> Result<bool, StoreError> = inbox::effects;
+    check_retention() -> Check = inspect::check;
+    migrate_consumer() -> Result<(), sqlx::Error> = schema;
     stats() -> Result<Stats, StoreError> = inspect::stats;
     sample_history() -> Result<Vec<PastSample>, StoreError> = inspect::sample;
     audit(filter: AuditFilter<'_>, limit: u32) -> Result<Vec<Answered>, StoreError> = inspect::audit;
@@ -82,6 +84,19 @@ forward! {
 
 #[doc(hidden)]
 impl Store {
+    #[must_use]
+    pub fn new_session(&self) -> Session {
+        self.session()
+    }
+
+    pub async fn grant_roles(&self, prefix: &super::RolePrefix) -> Result<Vec<String>, super::RolesError> {
+        schema::install_roles(self, prefix).await
+    }
+
+    pub async fn may_write(&self) -> Result<bool, StoreError> {
+        self.is_writable().await
+    }
+
     pub async fn oldest_waiting(&self, limit: u32) -> Result<Vec<Row>, StoreError> {
         Ok(inspect::lookup::oldest_waiting(self, limit).await?.into_iter().map(|it| it.row).collect())
     }

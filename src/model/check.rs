@@ -26,7 +26,6 @@ pub(crate) const SHARED_ROLES: &str = "shared roles";
 /// What a migration did about schema drift.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct DriftFixes {
     /// The faults that were fixed.
     pub fixed: Vec<String>,
@@ -95,8 +94,7 @@ impl Check {
     /// As `outbox check` reports it. Schema drift that breaks a promise is only a warning to a dispatcher that starts,
     /// since staying down would not help. This makes it a problem.
     #[must_use]
-    #[doc(hidden)]
-    pub fn strict(self) -> Self {
+    pub(crate) fn strict(self) -> Self {
         let is_fault = [ADOPTION, COMPACTION, DRIFT, PAUSE, SHARED_ROLES, STATEMENTS].contains(&self.name);
         if is_fault && self.state == State::Warning { Self { state: State::Problem, ..self } } else { self }
     }

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-#[doc(inline)]
-pub use crate::model::backoff::Backoff;
+use crate::model::backoff::Backoff;
 use crate::model::check::Check;
-#[doc(inline)]
-pub use crate::model::outcome::Patience;
+use crate::model::outcome::Patience;
 
 /// SQS FIFO drops a duplicate of a message for this long after it accepted the first. Source: the SQS developer guide,
 /// "Using the message deduplication ID".
@@ -14,30 +12,29 @@ pub const DEDUPLICATION_WINDOW: Duration = Duration::from_mins(5);
 
 /// Maximum lease: half the deduplication window. A stalled dispatcher can send until its lease
 /// expires, and its successor's duplicate must still fall within the window (P9).
-pub const MAX_LEASE: Duration = Duration::from_secs(150);
+pub(crate) const MAX_LEASE: Duration = Duration::from_secs(150);
 
 /// Maximum lease if no destination has a deduplication window.
 pub(crate) const MAX_LONG_LEASE: Duration = Duration::from_hours(1);
 
 /// Minimum lease. Even with the maximum publish timeout, claimed rows can queue for 500 ms.
-pub const MIN_LEASE: Duration = Duration::from_secs(2);
+pub(crate) const MIN_LEASE: Duration = Duration::from_secs(2);
 
 /// Minimum retention: the deduplication window. For that long, rows show what was sent and when.
 /// They also reveal that a message was committed late, so that a retry of it is rejected.
-pub const MIN_RETENTION: Duration = DEDUPLICATION_WINDOW;
+pub(crate) const MIN_RETENTION: Duration = DEDUPLICATION_WINDOW;
 
 /// Time reserved at the end of a lease for writing results.
-#[doc(hidden)]
-pub const FINALIZE_MARGIN: Duration = Duration::from_millis(500);
+pub(crate) const FINALIZE_MARGIN: Duration = Duration::from_millis(500);
 
 /// Maximum rows per claim.
-pub const MAX_BATCH_SIZE: u32 = 10_000;
+pub(crate) const MAX_BATCH_SIZE: u32 = 10_000;
 
 /// Maximum bytes per claim.
-pub const MAX_BATCH_BYTES: u32 = 1 << 30;
+pub(crate) const MAX_BATCH_BYTES: u32 = 1 << 30;
 
 /// Maximum messages of one aggregate per request: the entry limit of `SendMessageBatch`.
-pub const MAX_GROUP_BATCHING: u32 = 10;
+pub(crate) const MAX_GROUP_BATCHING: u32 = 10;
 
 /// Minimum pool size: one connection each for claims, results and maintenance.
 pub(crate) const MIN_CONNECTIONS: u32 = 3;
@@ -165,7 +162,7 @@ pub enum ConfigError {
         }
     )]
     Lease(Duration),
-    /// The retention is below [`MIN_RETENTION`].
+    /// The retention is below five minutes.
     #[error(
         "retention {} is too short: keep done messages for 5m or longer, for example 7d",
         humantime::format_duration(*.0)

@@ -232,7 +232,6 @@ impl Outcome {
 
 /// The state to store for a row after an attempt.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(hidden)]
 pub enum Verdict {
     /// `done`.
     Done {
@@ -286,8 +285,7 @@ impl Patience {
     /// `wait` is the maximum retry delay after a destination failure, capped at [`MAX_OUTAGE_WAIT`].
     /// It is zero when the circuit breaker delays the retry.
     #[must_use]
-    #[doc(hidden)]
-    pub fn verdict(&self, message: &Message, outcome: Outcome, wait: Duration) -> Option<Verdict> {
+    pub(crate) fn verdict(&self, message: &Message, outcome: Outcome, wait: Duration) -> Option<Verdict> {
         let attempts = u32::try_from(message.attempts).unwrap_or(0);
         match outcome {
             Outcome::Published { broker_message_id, broker_sequence } => Some(Verdict::Done {

@@ -21,10 +21,10 @@ use crate::{inbox, inspect, registry, schema};
 mod rules;
 pub(super) mod shard;
 
-pub use rules::{Allowed, Obstacle, Phase};
+pub(crate) use rules::{Allowed, Obstacle, Phase};
 
 /// The maximum number of aggregates that moves hold on one shard. Claims and samples read them.
-pub const MAX_AGGREGATES: usize = 10_000;
+pub(crate) const MAX_AGGREGATES: usize = 10_000;
 
 /// The old shard may write this many messages after the start, and still has the lower ids.
 const ID_MARGIN: MessageId = 1_000_000;
@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A move could not be attempted, or a database failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum MoveError {
+pub(crate) enum MoveError {
     /// SQS could not tell the two apart.
     #[error(
         "both shards have the source {0}: check that the URLs name two outboxes; if one is a copy of the other, run \
@@ -63,33 +63,33 @@ pub enum MoveError {
 
 /// A move of some aggregates.
 #[derive(Debug)]
-pub struct Move<'a> {
+pub(crate) struct Move<'a> {
     /// The shard that has them.
-    pub old: &'a Store,
+    pub(crate) old: &'a Store,
     /// The shard that gets them.
-    pub new: &'a Store,
+    pub(crate) new: &'a Store,
     /// Their ids, each once.
-    pub aggregates: &'a [String],
+    pub(crate) aggregates: &'a [String],
     /// Obstacles that the operator has ruled out.
-    pub allowed: Allowed,
+    pub(crate) allowed: Allowed,
     /// The operator, for the audit log of both shards.
-    pub by: &'a str,
+    pub(crate) by: &'a str,
     /// The reason, for the holds and the audit log.
-    pub reason: &'a str,
+    pub(crate) reason: &'a str,
 }
 
 /// The result of a phase.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// The source of the old shard.
-    pub from: String,
+    pub(crate) from: String,
     /// The source of the new shard.
-    pub to: String,
+    pub(crate) to: String,
     /// How many of the aggregates have no message on the old shard.
-    pub unknown: usize,
+    pub(crate) unknown: usize,
     /// The aggregates for which the phase is not safe.
-    pub blocked: Vec<(String, Obstacle)>,
+    pub(crate) blocked: Vec<(String, Obstacle)>,
 }
 
 impl Move<'_> {
@@ -98,7 +98,7 @@ impl Move<'_> {
     ///
     /// # Errors
     /// The shards do not fit, or a database failed. Repeating the phase is safe.
-    pub async fn run(&self, phase: Phase, timeout: Duration, is_dry_run: bool) -> Result<Outcome, MoveError> {
+    pub(crate) async fn run(&self, phase: Phase, timeout: Duration, is_dry_run: bool) -> Result<Outcome, MoveError> {
         let deadline = Instant::now() + timeout;
         let mut shards = self.shards().await?;
         // A cancelled move looks like none.

@@ -13,8 +13,7 @@ impl Limits {
     /// How many leading messages fit into one request, given their sizes in order.
     ///
     /// The first always fits, so that an oversized message reaches the publisher and is rejected.
-    #[doc(hidden)]
-    pub fn fit(self, sizes: impl IntoIterator<Item = usize>) -> usize {
+    pub(crate) fn fit(self, sizes: impl IntoIterator<Item = usize>) -> usize {
         let mut bytes = 0usize;
         sizes
             .into_iter()

@@ -111,13 +111,3 @@ pub(crate) async fn has_resends(store: &Store) -> Result<bool, StoreError> {
     let query = sqlx::query_file_scalar!("src/resend/sql/any.sql");
     query.fetch_one(store.executor()).await.map_err(failed("search for resends"))
 }
-
-impl Store {
-    /// Up to 100 resends: unfinished ones first, then the newest.
-    ///
-    /// # Errors
-    /// A statement failed.
-    pub async fn resends(&self) -> Result<Vec<Resend>, StoreError> {
-        resends(self).await
-    }
-}

@@ -16,15 +16,15 @@ const SETTINGS: &str = "outbox_consumer_settings";
 ///
 /// # Errors
 /// The role may not create them or does not own the existing ones, or the database is unavailable.
-pub async fn create_consumer(pool: &PgPool) -> Result<(), sqlx::Error> {
+async fn create_consumer(pool: &PgPool) -> Result<(), sqlx::Error> {
     defaults::install(pool, defaults::CONSUMER, "", SCHEMA).await
 }
 
-/// Applies pending migrations; see [`migrate::run`]. Creates the configured schema if it is
+/// Applies pending migrations; see `run`. Creates the configured schema if it is
 /// missing.
 ///
 /// # Errors
-/// As [`migrate::run`], or a migration is pending and the connection goes through a pooler in
+/// As `run`, or a migration is pending and the connection goes through a pooler in
 /// transaction mode.
 pub(crate) async fn migrate(store: &Store) -> Result<Migrated, MigrateError> {
     if store.shares_backends().await? {
@@ -41,11 +41,11 @@ pub(crate) async fn migrate(store: &Store) -> Result<Migrated, MigrateError> {
     schema::run(&store.pool).await
 }
 
-/// Installs only a consumer's tables and functions; see [`migrate::create_consumer`]. Creates
+/// Installs only a consumer's tables and functions; see `create_consumer`. Creates
 /// the configured schema if it is missing.
 ///
 /// # Errors
-/// As [`migrate::create_consumer`].
+/// As `create_consumer`.
 pub(crate) async fn migrate_consumer(store: &Store) -> Result<(), sqlx::Error> {
     if let Some(schema) = &store.schema {
         schema::create_schema(&store.pool, schema).await?;
@@ -70,18 +70,18 @@ pub(crate) async fn has_legacy_form(store: &Store) -> Result<bool, sqlx::Error> 
     sqlx::query_file_scalar!("src/schema/sql/has_legacy_form.sql").fetch_one(store.executor()).await
 }
 
-/// Creates the roles and grants their privileges; see [`migrate::grant_roles`].
+/// Creates the roles and grants their privileges; see `grant_roles`.
 ///
 /// # Errors
-/// As [`migrate::grant_roles`].
+/// As `grant_roles`.
 pub(crate) async fn install_roles(store: &Store, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
     roles::grant_roles(&store.pool, prefix).await
 }
 
-/// Checks that the schema version is compatible; see [`migrate::check`].
+/// Checks that the schema version is compatible; see `check`.
 ///
 /// # Errors
-/// As [`migrate::check`].
+/// As `check`.
 pub(crate) async fn check_schema(store: &Store) -> Result<(), SchemaError> {
     schema::check(store.executor()).await
 }
@@ -160,37 +160,20 @@ async fn change_requirement(store: &Store, steps: &str) -> Result<(), MigrateErr
 }
 
 impl Store {
-    /// Applies pending migrations; see [`migrate::run`](crate::migrate::run). Creates the configured schema if it is
-    /// missing.
+    /// Applies pending migrations, also beside running dispatchers and other migrations. Creates the configured schema
+    /// if it is missing.
     ///
     /// # Errors
-    /// As [`migrate::run`](crate::migrate::run), or a migration is pending and the connection goes through a pooler in
-    /// transaction mode.
+    /// A migration has failed, the schema is too new for this program, or a migration is pending and the connection
+    /// goes through a pooler in transaction mode.
     pub async fn migrate(&self) -> Result<Migrated, MigrateError> {
         migrate(self).await
     }
 
-    /// Installs only a consumer's tables and functions; see [`migrate::create_consumer`](crate::migrate::create_consumer). Creates
-    /// the configured schema if it is missing.
+    /// Checks that the schema version is compatible.
     ///
     /// # Errors
-    /// As [`migrate::create_consumer`](crate::migrate::create_consumer).
-    pub async fn migrate_consumer(&self) -> Result<(), sqlx::Error> {
-        migrate_consumer(self).await
-    }
-
-    /// Creates the roles and grants their privileges; see [`migrate::grant_roles`](crate::migrate::grant_roles).
-    ///
-    /// # Errors
-    /// As [`migrate::grant_roles`](crate::migrate::grant_roles).
-    pub async fn grant_roles(&self, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
-        install_roles(self, prefix).await
-    }
-
-    /// Checks that the schema version is compatible; see [`migrate::check`](crate::migrate::check).
-    ///
-    /// # Errors
-    /// As [`migrate::check`](crate::migrate::check).
+    /// The schema is missing, needs a migration, is too new for this program, or cannot be read.
     pub async fn check_schema(&self) -> Result<(), SchemaError> {
         check_schema(self).await
     }

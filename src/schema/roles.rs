@@ -149,7 +149,7 @@ fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> RolesError {
 /// # Errors
 /// The current role may not create roles or does not own the tables, or a statement failed.
 /// Privileges change atomically.
-pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
+pub(crate) async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
     let (set, mut names) = create_roles(pool, prefix).await?;
     names.extend(grant(pool, prefix, set).await.map_err(failed("grant privileges to the roles"))?);
     Ok(names)

@@ -153,8 +153,7 @@ impl Login {
 
     /// Uses this schema instead of any other, if it already contains an outbox or a consumer.
     #[must_use]
-    #[doc(hidden)]
-    pub fn preferring_schema(mut self, schema: impl Into<String>) -> Self {
+    pub(crate) fn preferring_schema(mut self, schema: impl Into<String>) -> Self {
         self.schema.preferred = Some(schema.into());
         self
     }

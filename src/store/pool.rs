@@ -244,8 +244,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
-    #[doc(hidden)]
-    pub async fn is_writable(&self) -> Result<bool, StoreError> {
+    pub(crate) async fn is_writable(&self) -> Result<bool, StoreError> {
         is_writable(self.executor()).await.map_err(failed("check whether the server accepts writes"))
     }
 

@@ -122,8 +122,7 @@ impl Store {
     /// A session. It takes a connection out of the pool with its first statement, and keeps it for less than 10 s without
     /// another one, until it [rests](Session::rest) or is dropped, which has to be inside of a Tokio runtime.
     #[must_use]
-    #[doc(hidden)]
-    pub fn session(&self) -> Session {
+    pub(crate) fn session(&self) -> Session {
         Session { store: self.clone(), kept: None, opened_before: None, has_reconnected: false }
     }
 }

@@ -38,8 +38,7 @@ pub use error::SqsError;
 ///
 /// # Errors
 /// No credentials were found.
-#[doc(hidden)]
-pub async fn identity() -> Result<(aws_sdk_sqs::config::Credentials, Option<String>), SqsError> {
+pub(crate) async fn identity() -> Result<(aws_sdk_sqs::config::Credentials, Option<String>), SqsError> {
     connect::check_authorities(&AwsConfig::DefaultChain)?;
     let config = AwsConfig::DefaultChain.load(None).await;
     Ok((credentials(&config).await.or(Err(SqsError::NoCredentials))?, config.region().map(ToString::to_string)))
@@ -160,15 +159,13 @@ impl SqsPublisher {
     ///
     /// # Errors
     /// The URL is malformed, or the queue cannot be queried.
-    #[doc(hidden)]
-    pub async fn waiting(url: &str) -> Result<u64, SqsError> {
+    pub(crate) async fn waiting(url: &str) -> Result<u64, SqsError> {
         check::waiting(url).await
     }
 
     /// Validates the `source` argument of [`connect`](Self::connect).
     #[must_use]
-    #[doc(hidden)]
-    pub fn check_source(source: &str) -> Check {
+    pub(crate) fn check_source(source: &str) -> Check {
         check::source(source)
     }
 }

@@ -8,7 +8,7 @@ use super::{InvalidMessage, check_new_attributes};
 ///
 /// # Errors
 /// They are not a JSON object with string values, or PostgreSQL or SQS would reject them.
-pub fn check_headers(headers: &str) -> Result<(), InvalidMessage> {
+pub(crate) fn check_headers(headers: &str) -> Result<(), InvalidMessage> {
     let headers: BTreeMap<String, String> =
         serde_json::from_str(headers).map_err(|_what_it_holds| InvalidMessage::HeadersNotTexts)?;
     if headers.iter().any(|(name, value)| name.contains('\0') || value.contains('\0')) {

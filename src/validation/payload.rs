@@ -12,7 +12,7 @@ const TOO_DEEP: &str = "nested too deeply";
 /// # Errors
 /// It is not a single JSON value, contains a character that PostgreSQL or SQS rejects, or exceeds
 /// the maximum SQS message size.
-pub fn check_payload(payload: &str) -> Result<(), InvalidMessage> {
+pub(crate) fn check_payload(payload: &str) -> Result<(), InvalidMessage> {
     let size = payload_size(payload, MAX_BYTES)?;
     if size > MAX_BYTES { Err(InvalidMessage::TooLarge { size }) } else { Ok(()) }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ordered_outbox::config::DEDUPLICATION_WINDOW;
+use ordered_outbox::internals::DEDUPLICATION_WINDOW;
 
 use crate::fleet::{PUBLISH_TIMEOUT, slot_of};
 use crate::history::Change;

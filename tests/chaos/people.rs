@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::{Gate, GateOrder};
 use ordered_outbox::operator::{self, Applied, OperatorError};
-use ordered_outbox::store::{AnswerError, Gate, GateFilter, GateOrder, Overtaken};
+use ordered_outbox::store::{AnswerError, GateFilter, Overtaken};
 use ordered_outbox::{MessageId, Store};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

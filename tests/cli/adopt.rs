@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use ordered_outbox::migrate::adopt::{AdoptError, Adoption, Mark, Wanted, take_back};
+use ordered_outbox::internals::adopt::{AdoptError, Adoption, Mark, Wanted, take_back};
 use ordered_outbox::publisher::RecordingPublisher;
 use ordered_outbox::{Dispatcher, DispatcherConfig, Store};
 use sqlx::AssertSqlSafe;

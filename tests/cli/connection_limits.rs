@@ -24,7 +24,7 @@ async fn a_statement_names_the_limit_that_refuses_its_pool() {
     let logins = Logins::on(Postgres::Latest).await;
     let store = logins.store("reader").await;
     logins.execute(&format!("ALTER DATABASE {} CONNECTION LIMIT 0", logins.database().name())).await;
-    let error = store.is_writable().await.unwrap_err().to_string();
+    let error = store.may_write().await.unwrap_err().to_string();
     assert!(error.contains("too many connections for database"), "{error}");
     assert!(error.contains("raise the database's CONNECTION LIMIT"), "{error}");
 }
@@ -70,7 +70,7 @@ async fn a_statement_names_a_refused_tcp_connection() {
     })
     .await;
 
-    let error = store.is_writable().await.unwrap_err().to_string();
+    let error = store.may_write().await.unwrap_err().to_string();
     assert!(error.contains("Connection refused") && error.contains("check host and port"), "{error}");
 }
 

@@ -30,7 +30,7 @@ async fn an_outbox_in_a_schema_of_its_own_is_made_found_and_never_confused_with_
     ];
     let id = ran[3].stdout.split(' ').nth(2).unwrap().to_owned();
     ran.push(outbox().run(&["show", &id]));
-    let known = format!("to {}", ordered_outbox::migrate::known_version());
+    let known = format!("to {}", ordered_outbox::internals::known_version());
     filtered(|| {
         insta::assert_snapshot!(
             ran.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n").replace(&id, "ID").replace(&known, "to KNOWN"),

@@ -37,7 +37,7 @@ async fn producers_notify_only_while_a_dispatcher_listens() {
     let Some((_server, store)) = start().await else { return };
     commit_in_two_phases(&store).await;
 
-    let (mut listener, mut session) = (store.listen().await.unwrap(), store.session());
+    let (mut listener, mut session) = (store.listen().await.unwrap(), store.new_session());
     assert!(session.sleep().await.unwrap());
     seed(&store, &[("a", "e")]).await;
     execute(&store, "SELECT pg_notify('outbox_answered_' || 'outbox'::regclass::oid, '')").await;

@@ -165,7 +165,7 @@ async fn a_message_that_fails_three_times_of_three_is_dead() {
     for (attempts, status) in [(1, "pending"), (2, "pending"), (3, "dead")] {
         let message = claim_one(&store, "w", id).await;
         let failure = Outcome::Backoff { error: "no answer".into() };
-        let verdict = patience.verdict(&message, failure, Duration::ZERO).unwrap();
+        let verdict = internals::verdict(&patience, &message, failure).unwrap();
         assert_eq!(finalize(&store, &message, verdict).await, Finalized::Finalized);
         assert_eq!(rows(&store).await, [(id, status.to_owned(), attempts)]);
         make_due(&store).await;
@@ -182,7 +182,7 @@ async fn a_deferred_message_waits_and_keeps_its_attempts() {
     let id = seed(&store, &[("order-1", "OrderPlaced")]).await[0];
     let message = claim_one(&store, "w", id).await;
     let defer = Outcome::Defer { delay: Duration::from_hours(1), reason: "no account yet".into() };
-    let verdict = Patience::default().verdict(&message, defer, Duration::ZERO).unwrap();
+    let verdict = internals::verdict(&Patience::default(), &message, defer).unwrap();
     assert_eq!(finalize(&store, &message, verdict).await, Finalized::Finalized);
     assert_eq!(rows(&store).await, [(id, "pending".to_owned(), 0)]);
     let wait: f64 = sqlx::query_scalar("SELECT extract(epoch FROM available_at - now())::float8 FROM outbox")
@@ -200,7 +200,7 @@ async fn a_permanent_failure_is_dead_at_once() {
     let id = seed(&store, &[("order-1", "OrderPlaced")]).await[0];
     let message = claim_one(&store, "w", id).await;
     let failure = Outcome::Permanent { error: "illegal character".into() };
-    let verdict = Patience::default().verdict(&message, failure, Duration::ZERO).unwrap();
+    let verdict = internals::verdict(&Patience::default(), &message, failure).unwrap();
     assert_eq!(finalize(&store, &message, verdict).await, Finalized::Finalized);
     assert_eq!(rows(&store).await, [(id, "dead".to_owned(), 1)]);
 }

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use ordered_outbox::config::{Backoff, Patience};
 use ordered_outbox::internals::ClaimRequest;
+use ordered_outbox::internals::GateOrder;
 use ordered_outbox::operator::Action;
 use ordered_outbox::publisher::{Destination, Limits, RecordingPublisher};
-use ordered_outbox::store::{GateFilter, GateOrder};
+use ordered_outbox::store::GateFilter;
 use ordered_outbox::{
     Dispatcher, DispatcherConfig, DispatcherError, Message, MessageId, Outcome, Publisher, Store, Summary, Trouble,
     internals,

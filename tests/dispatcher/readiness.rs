@@ -1,7 +1,7 @@
 //! A real `outbox run` is ready exactly when it can dispatch.
 
 use ordered_outbox::internals;
-use ordered_outbox::migrate::known_version;
+use ordered_outbox::internals::known_version;
 
 use test_support::queue::Queue;
 use test_support::running::Running;

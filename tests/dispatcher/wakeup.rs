@@ -85,7 +85,7 @@ async fn only_a_sleeping_dispatcher_is_notified() {
     for (postgres, major) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
-        let (mut listener, mut session) = (store.listen().await.unwrap(), store.session());
+        let (mut listener, mut session) = (store.listen().await.unwrap(), store.new_session());
         let many = async || {
             for _ in 0..50 {
                 seed(&store, &[("order-1", "e")]).await;
@@ -154,7 +154,7 @@ async fn a_listener_that_reads_nothing_fills_no_queue_and_holds_no_snapshot() {
     for (postgres, major) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
-        let (_frozen, mut session) = (store.listen().await.unwrap(), store.session());
+        let (_frozen, mut session) = (store.listen().await.unwrap(), store.new_session());
         for _ in 0..600 {
             session.sleep().await.unwrap();
             seed(&store, &[("order-1", "e")]).await;

@@ -1,6 +1,6 @@
 //! What the client packages share with the program.
 
-use ordered_outbox::migrate::Script;
+use ordered_outbox::internals::Script;
 
 /// `make schema` regenerates them. A Go module can embed only its own files, so the other
 /// packages copy them from there.

@@ -146,7 +146,7 @@ async fn a_request_filled_to_the_limits_is_accepted_whole(publisher: &impl Publi
     let waiting: Vec<_> = (1..=20).map(|id| claimed(id, &format!("order-{id}"), &payload)).collect();
     let destination = destination_of(publisher, &waiting);
     let limits = publisher.limits(&destination);
-    let taken = limits.fit(waiting.iter().map(|message| publisher.size(message)));
+    let taken = ordered_outbox::internals::fit(limits, waiting.iter().map(|message| publisher.size(message)));
     assert!((2..=10).contains(&taken));
     let sizes: usize = waiting[..taken].iter().map(|message| publisher.size(message)).sum();
     assert!(sizes >= taken * payload.len() && sizes <= limits.bytes);

@@ -137,7 +137,8 @@ async fn ten_messages_of_200_kb_go_in_two_requests_and_all_arrive() {
         let limits = publisher.limits(&publisher.destination(&messages[0]).unwrap());
         let (mut rest, mut requests) = (messages.as_slice(), Vec::new());
         while !rest.is_empty() {
-            let (request, later) = rest.split_at(limits.fit(rest.iter().map(|message| publisher.size(message))));
+            let (request, later) = rest
+                .split_at(ordered_outbox::internals::fit(limits, rest.iter().map(|message| publisher.size(message))));
             assert_eq!(classes(&publish(&publisher, request).await), vec!["published"; request.len()]);
             requests.push(request.len());
             rest = later;

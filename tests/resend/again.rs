@@ -65,7 +65,7 @@ async fn a_copy_needs_no_room_for_the_link() {
 #[tokio::test]
 async fn a_copy_waits_for_an_open_producer() {
     let shop = Shop::sent("a b").await;
-    let mut producer = shop.store.transaction().await.unwrap();
+    let mut producer = shop.store.pool().begin().await.unwrap();
     ordered_outbox::enqueue(&mut producer, &message("b", "Paid")).await.unwrap();
     let id = shop.start(Purpose::Again { repeat: false }).await;
     shop.run_until(id, |_, wait| wait == Some(&Wait::Locked("b".into()))).await.copy().await.unwrap();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ordered_outbox::handler::{Event, Handler, HandlerError};
 use ordered_outbox::internals;
-use ordered_outbox::publisher::Destination;
+use ordered_outbox::publisher::{Destination, Publisher as _};
 use sqlx::{Connection as _, Executor as _, PgConnection};
 use test_support::{request, seed};
 

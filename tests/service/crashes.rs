@@ -104,7 +104,7 @@ async fn the_crashing_application() {
         .inbox_schema("ledger")
         .listen("127.0.0.1:0")
         .min_concurrency(8)
-        .configure(|config| {
+        .configure(move |config| {
             config.lease = lease;
             config.concurrency = 8;
             config.publish_timeout = config.publish_timeout.min(lease / 2);

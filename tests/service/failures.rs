@@ -138,7 +138,7 @@ async fn assert_second_connections_lower_the_limit(acquire_timeout: Duration, ca
         std::future::pending().await
     };
     let service = Service::new("shop", pool).handle_own("order").on(STEP, function);
-    let service = service.configure(|config| config.publish_timeout = call_timeout);
+    let service = service.configure(move |config| config.publish_timeout = call_timeout);
     service.migrate().await.unwrap();
     enqueue_a_full_round(&app).await;
 

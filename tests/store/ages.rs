@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::GateOrder;
 use ordered_outbox::operator::Action;
-use ordered_outbox::store::{GateFilter, GateOrder};
+use ordered_outbox::store::GateFilter;
 use ordered_outbox::{Store, internals};
 use test_support::{Database, execute, fail, kill, make_due, request, seed, untried};
 

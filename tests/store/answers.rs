@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, ClaimRequest, Finalized, Settlement, Verdict};
+use ordered_outbox::internals::{self, AuditFilter, ClaimRequest, Finalized, Replaced, Settlement, Verdict};
 use ordered_outbox::operator::{Action, OperatorError};
-use ordered_outbox::store::{Answer, AnswerError, AuditFilter, GateFilter, HoldKind, NewContents, Overtaken, Replaced};
+use ordered_outbox::store::{Answer, AnswerError, GateFilter, HoldKind, NewContents, Overtaken};
 use ordered_outbox::{MessageId, Status, Store};
 use serde_json::{Value, json};
 use sqlx::PgConnection;

@@ -1,7 +1,7 @@
 //! What is checked in the database before a dispatcher starts. Every problem names its remedy, and a check that gives no
 //! answer never passes.
 
-use ordered_outbox::{Check, State, Store, migrate};
+use ordered_outbox::{Check, State, Store};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgPoolOptions;
 
@@ -130,7 +130,7 @@ async fn a_schema_of_another_version_is_a_problem_and_what_depends_on_it_is_unkn
     let missing = format!("database {} has no outbox in schema public: run `outbox migrate` first", database.name());
     assert_eq!(troubles(&store).await, told(&missing));
     store.migrate().await.unwrap();
-    let known = migrate::known_version();
+    let known = ordered_outbox::internals::known_version();
     execute(&store, "DELETE FROM outbox_migrations WHERE version = (SELECT max(version) FROM outbox_migrations)").await;
     let version = "SELECT max(version) FROM outbox_migrations";
     let version: i64 = sqlx::query_scalar(version).fetch_one(store.pool()).await.unwrap();

@@ -1,8 +1,8 @@
 //! The cheaper claim of live traffic: what it takes, and what it leaves to the full one.
 
 use chrono::DateTime;
-use ordered_outbox::internals::{ClaimRequest, Look, claim_live};
-use ordered_outbox::store::{HoldKind, Position};
+use ordered_outbox::internals::{ClaimRequest, Look, Position, claim_live};
+use ordered_outbox::store::HoldKind;
 use ordered_outbox::{MessageId, Store};
 
 use test_support::{Database, Postgres, execute, ids, kill, request, seed};

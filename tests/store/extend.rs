@@ -17,7 +17,7 @@ async fn extends(change: &'static str, extension: ClaimRequest, expected: &[Mess
         execute(&store, change).await;
         let lane = Extension { after: 2, owner: "lane".into(), rows: 4 };
         assert_eq!(
-            ids(&internals::extend_in(&mut store.session(), &extension, &[lane]).await.unwrap()),
+            ids(&internals::extend_in(&mut store.new_session(), &extension, &[lane]).await.unwrap()),
             expected,
             "{version}"
         );

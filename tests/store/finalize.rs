@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Finalized, Settlement, Verdict};
+use ordered_outbox::internals::{self, Finalized, GateOrder, Settlement, Verdict};
 use ordered_outbox::operator::{Action, OperatorError};
-use ordered_outbox::store::{AnswerError, GateFilter, GateOrder};
+use ordered_outbox::store::{AnswerError, GateFilter};
 use ordered_outbox::{Message, Status, Store};
 
 use test_support::{self, Database, execute, expire_leases, ids, make_due, request, rows, seed};

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use ordered_outbox::internals::Fingerprint;
-use ordered_outbox::store::{GateFilter, GateOrder};
+use ordered_outbox::internals::GateOrder;
+use ordered_outbox::store::GateFilter;
 use ordered_outbox::{MessageId, NewMessage, Store, enqueue};
 
 use test_support::{Database, Postgres, execute, kill, seed};

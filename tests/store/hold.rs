@@ -1,9 +1,8 @@
 //! Holds pause an aggregate, an aggregate type or a queue; answers are on record.
 
-use ordered_outbox::internals::{self, ClaimRequest, QueueOf, Settlement, Verdict};
+use ordered_outbox::internals::{self, Answered, AuditFilter, ClaimRequest, QueueOf, Settlement, Verdict};
 use ordered_outbox::operator::Action;
 use ordered_outbox::store::HoldKind::{Aggregate, AggregateType, Queue};
-use ordered_outbox::store::{Answered, AuditFilter};
 use ordered_outbox::{MessageId, NewMessage, Store, enqueue};
 use serde_json::json;
 

@@ -56,7 +56,7 @@ async fn at_version(database: &Database, version: i64) -> Store {
 
 #[tokio::test]
 async fn ids_jump_in_a_copy_that_has_taken_the_name_of_its_original_even_before_the_upgrade() {
-    for version in [RELEASED, ordered_outbox::migrate::known_version()] {
+    for version in [RELEASED, ordered_outbox::internals::known_version()] {
         assert!(first_id_of_a_renamed_copy(version).await > 1_000_000, "at version {version}");
     }
 }
@@ -89,7 +89,7 @@ async fn an_upgrade_that_is_rolled_back_leaves_the_server_known() {
     let store = at_version(&database, RELEASED).await;
 
     let mut tx = store.pool().begin().await.unwrap();
-    let upgrade = ordered_outbox::migrate::Script::new(None, false).outbox(None);
+    let upgrade = ordered_outbox::internals::Script::new(None, false).outbox(None);
     tx.execute(sqlx::AssertSqlSafe(upgrade)).await.unwrap();
     tx.rollback().await.unwrap();
 

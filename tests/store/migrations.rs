@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, Finalized, Settlement, Verdict};
-use ordered_outbox::migrate::{self, MigrateError, Migrated, SchemaError};
+use ordered_outbox::internals::{self, Finalized, GateOrder, Settlement, Verdict};
+use ordered_outbox::migrate::{MigrateError, Migrated, SchemaError};
 use ordered_outbox::operator::Action;
-use ordered_outbox::store::{GateFilter, GateOrder};
+use ordered_outbox::store::GateFilter;
 use ordered_outbox::{State, Store, without_inbox};
 use sqlx::{Column as _, Executor as _, Row as _, SqlSafeStr as _, TypeInfo as _};
 
@@ -23,7 +23,7 @@ async fn migrating_twice_changes_nothing() {
             .unwrap();
         assert_eq!(version, major);
         assert!(matches!(store.check_schema().await, Err(SchemaError::Unmigrated)));
-        let known = migrate::known_version();
+        let known = ordered_outbox::internals::known_version();
         assert_eq!(store.migrate().await.unwrap(), Migrated { from: 0, to: known });
         assert_eq!(store.migrate().await.unwrap(), Migrated { from: known, to: known });
         store.check_schema().await.unwrap();
@@ -93,7 +93,10 @@ async fn a_migration_that_a_long_transaction_keeps_waiting_lets_producers_and_di
         assert_eq!(passes.expect("a producer waits behind the migration"), 1);
         assert!(!migrating.is_finished());
         long.rollback().await.unwrap();
-        assert_eq!(migrating.await.unwrap().unwrap(), Migrated { from: 6, to: migrate::known_version() });
+        assert_eq!(
+            migrating.await.unwrap().unwrap(),
+            Migrated { from: 6, to: ordered_outbox::internals::known_version() }
+        );
     }
 }
 
@@ -135,7 +138,7 @@ async fn who_could_dispatch_or_read_before_an_upgrade_can_do_so_afterwards() {
 async fn a_newer_schema_that_allows_this_program_is_used_and_left_alone() {
     let database = Database::new().await;
     let store = database.store().await;
-    migrate_to_9999(&store, migrate::known_version()).await;
+    migrate_to_9999(&store, ordered_outbox::internals::known_version()).await;
     store.check_schema().await.unwrap();
     assert_eq!(store.migrate().await.unwrap(), Migrated { from: 9999, to: 9999 });
 }
@@ -144,7 +147,7 @@ async fn a_newer_schema_that_allows_this_program_is_used_and_left_alone() {
 async fn a_schema_that_requires_a_newer_program_is_rejected() {
     let database = Database::new().await;
     let store = database.store().await;
-    let known = migrate::known_version();
+    let known = ordered_outbox::internals::known_version();
     migrate_to_9999(&store, known + 1).await;
     assert!(matches!(store.check_schema().await, Err(SchemaError::Newer { found: 9999, known: k }) if k == known));
     assert!(matches!(store.migrate().await, Err(MigrateError::Newer { found: 9999, .. })));
@@ -154,7 +157,7 @@ async fn a_schema_that_requires_a_newer_program_is_rejected() {
 async fn a_newer_schema_that_names_no_oldest_program_is_rejected() {
     let database = Database::new().await;
     let store = database.store().await;
-    migrate_to_9999(&store, migrate::known_version()).await;
+    migrate_to_9999(&store, ordered_outbox::internals::known_version()).await;
     execute(&store, "DROP FUNCTION outbox_oldest_program").await;
     assert!(matches!(store.check_schema().await, Err(SchemaError::Newer { .. })));
 }
@@ -165,7 +168,7 @@ async fn granting_roles_on_a_newer_schema_revokes_nothing() {
     let store = database.store().await;
     let prefix = "rolled_back".parse().unwrap();
     store.grant_roles(&prefix).await.unwrap();
-    migrate_to_9999(&store, migrate::known_version()).await;
+    migrate_to_9999(&store, ordered_outbox::internals::known_version()).await;
     execute(&store, "GRANT UPDATE (from_the_future) ON outbox TO rolled_back_dispatcher").await;
     store.grant_roles(&prefix).await.unwrap();
     let kept = "SELECT WHERE has_column_privilege('rolled_back_dispatcher', 'outbox', 'from_the_future', 'UPDATE')";
@@ -262,5 +265,5 @@ async fn a_row_that_violates_a_dropped_constraint_fails_the_migration() {
     let error = store.migrate().await.unwrap_err().to_string();
     assert!(error.contains(&format!("message {id} violates the constraint outbox_headers_object")), "{error}");
     execute(&store, "UPDATE outbox SET headers = '{}'").await;
-    assert_eq!(store.migrate().await.unwrap().to, migrate::known_version());
+    assert_eq!(store.migrate().await.unwrap().to, ordered_outbox::internals::known_version());
 }

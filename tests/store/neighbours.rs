@@ -23,7 +23,7 @@ async fn resolve(store: &Store) {
 }
 
 async fn enqueue_while_idle(store: &Store) {
-    assert!(store.session().sleep().await.unwrap());
+    assert!(store.new_session().sleep().await.unwrap());
     seed(store, &[("order-1", "e")]).await;
 }
 

@@ -114,7 +114,7 @@ async fn a_restore_drifts_only_by_the_privileges_that_it_omits() {
         for options in [&[][..], &["--no-acl"]] {
             let to = Database::unmigrated(postgres).await;
             restore(&pg_dump, options, &from, &to);
-            let repairs = to.store().await.repair().await.unwrap();
+            let repairs = to.store().await.fix_drift().await.unwrap();
             assert_eq!(repairs.remaining.len(), options.len(), "{:?}", repairs.remaining);
             for (findings, start) in [(repairs.fixed, "PUBLIC lacks"), (repairs.remaining, "every role may")] {
                 assert_eq!(findings.is_empty(), options.is_empty(), "{findings:?}");

@@ -30,7 +30,7 @@ async fn a_session_sends_nothing_but_its_statements_on_one_connection() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("a", "e")]).await;
-    let mut session = store.session();
+    let mut session = store.new_session();
     assert_eq!(ids(&internals::claim_in(&mut session, &request("w", 10)).await.unwrap().messages), [1]);
     let [(pid, last)] = &ours(&store).await[..] else { panic!("one connection is kept") };
     assert!(last.starts_with("-- Called by claim::statements. Claims heads"), "{last}");
@@ -49,7 +49,7 @@ async fn a_session_whose_connection_was_cut_fails_once_and_continues_with_anothe
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "e")]).await;
-    let mut session = store.session();
+    let mut session = store.new_session();
     internals::claim_in(&mut session, &request("w", 1)).await.unwrap();
     internals::release_in(&mut session, &[test_support::untried(1, 1)]).await.unwrap();
     let [(pid, _)] = ours(&store).await[..] else { panic!("one connection is kept") };
@@ -66,7 +66,7 @@ async fn a_session_keeps_nothing_where_the_pool_has_none_to_spare() {
     let database = Database::new().await;
     let store = Store::connect(database.url(), 1).await.unwrap();
     seed(&store, &[("a", "e"), ("b", "e")]).await;
-    let (mut one, mut other) = (store.session(), store.session());
+    let (mut one, mut other) = (store.new_session(), store.new_session());
     for _ in 0..3 {
         internals::claim_in(&mut one, &request("w", 1)).await.unwrap();
         internals::claim_in(&mut other, &request("w", 1)).await.unwrap();
@@ -79,7 +79,7 @@ async fn a_pool_that_is_closed_gets_its_connection_back_with_the_next_statement(
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("b", "e")]).await;
-    let mut session = store.session();
+    let mut session = store.new_session();
     assert_eq!(ids(&internals::claim_in(&mut session, &request("w", 1)).await.unwrap().messages), [1]);
     let pool = store.pool().clone();
     let closing = tokio::spawn(async move { pool.close().await });

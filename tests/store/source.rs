@@ -1,8 +1,8 @@
 //! The source is stored, and changes only when an operator changes it. P9
 
 use ordered_outbox::State;
+use ordered_outbox::internals::AuditFilter;
 use ordered_outbox::internals::{NewSource, SourceError};
-use ordered_outbox::store::AuditFilter;
 
 use test_support::{Database, Postgres, migrate_to};
 

@@ -281,7 +281,7 @@ async fn lose_the_head_of_an_extended_lane(store: &Store) {
     claim(store, "w1").await;
     seed(store, &[("order-1", "e")]).await;
     let lane = Extension { after: 1, owner: "w1".into(), rows: 1 };
-    let extension = internals::extend_in(&mut store.session(), &request("#2", 100), &[lane]).await.unwrap();
+    let extension = internals::extend_in(&mut store.new_session(), &request("#2", 100), &[lane]).await.unwrap();
     execute(store, "UPDATE outbox SET lease_until = now() - interval '1 s' WHERE id = 1").await;
     assert_eq!(sent(store, &extension[0], 2).await, Finalized::Finalized);
 }

@@ -141,7 +141,7 @@ pub fn filtered(assert: impl FnOnce()) {
 
 /// Writes `NEWEST` for the newest schema version, so that a new migration changes no snapshot.
 pub fn with_newest(output: &str) -> String {
-    let newest = ordered_outbox::migrate::known_version();
+    let newest = ordered_outbox::internals::known_version();
     let contexts = ["version ", "version       ", " to ", r#""from":"#, r#""to":"#];
     let replace = |text: String, before: &&str| text.replace(&format!("{before}{newest}"), &format!("{before}NEWEST"));
     contexts.iter().fold(output.to_owned(), replace)

@@ -1,4 +1,4 @@
--- Called by migrate::adopt. The columns of table $1.
+-- Called by adopt. The columns of table $1.
 -- Locks nothing.
 -- Zero rows: the table has been dropped, or has no column.
 SELECT a.attname::text AS "name!",

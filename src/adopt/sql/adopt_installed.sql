@@ -1,4 +1,4 @@
--- Called by migrate::adopt. Each adoption of this outbox, with the state of its table and triggers.
+-- Called by adopt. Each adoption of this outbox, with the state of its table and triggers.
 -- Locks nothing: it reads only catalogs, which every role may.
 -- Zero rows: no table is adopted.
 WITH adoption AS MATERIALIZED (

@@ -1,4 +1,4 @@
--- Called by migrate::adopt. The tables that a name can mean, alone or behind that of a schema, whatever its capitals.
+-- Called by adopt. The tables that a name can mean, alone or behind that of a schema, whatever its capitals.
 -- Locks nothing.
 -- Zero rows: there is none of this name.
 SELECT c.oid::bigint AS "oid!",

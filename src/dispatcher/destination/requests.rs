@@ -11,7 +11,6 @@ use crate::model::bottleneck::DecreaseCause;
 use crate::model::outcome::{Outcome, Trouble, without_response};
 use crate::model::publish_error::Origin;
 use crate::model::target::HoldKind;
-use crate::publisher::Publisher;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::repeated;
 use tokio::time::Instant;

@@ -5,12 +5,9 @@ use crate::binary::{self, BINARY_HEADER};
 use crate::message::Message;
 use crate::model::cause::Cause;
 use crate::model::unordered;
-use crate::publisher::Publisher;
 use chrono::{DateTime, Utc};
-use sqlx::Connection as _;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tracing::Instrument as _;
 
 /// A message to apply.
 #[derive(Clone, Debug, Default, Eq)]

@@ -44,21 +44,8 @@ impl HoldTarget {
 
     /// Records the name before whitespace and quotes were stripped. They may be part of it.
     #[must_use]
-    #[doc(hidden)]
-    pub fn typed_as(self, verbatim: &str) -> Self {
+    pub(crate) fn typed_as(self, verbatim: &str) -> Self {
         Self { verbatim: (verbatim != self.input).then(|| verbatim.to_owned()), ..self }
-    }
-
-    /// Switches to the name as typed, if messages have it. Kept for compatibility.
-    ///
-    /// # Errors
-    /// The database failed.
-    #[doc(hidden)]
-    pub async fn resolve(self, store: &Store) -> Result<Self, OperatorError> {
-        match &self.verbatim {
-            Some(name) if has_messages(store, self.kind, name).await? => Self::new(self.kind, name),
-            _ => Ok(self),
-        }
     }
 
     /// Restricts [`unhold`](Self::unhold) to the hold that was placed at this time.

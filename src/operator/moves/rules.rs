@@ -11,7 +11,7 @@ use crate::transport::inbox::{InboxName, members};
 /// A phase of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Phase {
+pub(crate) enum Phase {
     /// Before the application writes to the new shard: hold there.
     Start,
     /// After it has switched: hold on the old shard, and release on the new one.
@@ -24,21 +24,20 @@ pub enum Phase {
 
 /// Obstacles that do not count.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Allowed {
+pub(crate) struct Allowed {
     /// [`Obstacle::Unknown`].
-    pub unknown: bool,
+    pub(crate) unknown: bool,
     /// [`Obstacle::OtherDestination`] and [`Obstacle::NoDispatcher`].
-    pub other_destination: bool,
+    pub(crate) other_destination: bool,
     /// [`Obstacle::LowerIds`].
-    pub lower_ids: bool,
+    pub(crate) lower_ids: bool,
 }
 
 /// Why a phase is not safe for an aggregate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(tag = "obstacle", rename_all = "snake_case")]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "each message describes its variant")]
-pub enum Obstacle {
+pub(crate) enum Obstacle {
     #[error("the old shard has no message of it: check the id, or add --allow unknown if they were purged")]
     Unknown,
     #[error(

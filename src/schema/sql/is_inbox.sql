@@ -1,4 +1,4 @@
--- Called by migrate::inbox::is_marked. Whether this installation is an inbox.
+-- Called by schema::inbox::is_marked. Whether this installation is an inbox.
 -- Locks nothing.
 -- Never zero rows: always one, even without an installation.
 SELECT EXISTS (SELECT FROM pg_trigger AS t

@@ -1,4 +1,4 @@
--- Called by migrate::grant_roles. The role $1, if it is a member of the role $2.
+-- Called by schema::grant_roles. The role $1, if it is a member of the role $2.
 -- Locks nothing.
 -- Zero rows: it does not exist, or is not a member.
 SELECT r.rolname::text AS "name!"

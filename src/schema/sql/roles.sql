@@ -1,4 +1,4 @@
--- Called by migrate::grant_roles. Who asks, who owns the outbox, and which of the roles $1 are not there.
+-- Called by schema::grant_roles. Who asks, who owns the outbox, and which of the roles $1 are not there.
 -- Locks nothing.
 -- Never zero rows on a migrated database: always one.
 SELECT current_user::text AS "role!",

@@ -1,4 +1,4 @@
--- Called by migrate::create_schema. Whether there is a schema of this name: to create one takes a right, also where it is there.
+-- Called by schema::create_schema. Whether there is a schema of this name: to create one takes a right, also where it is there.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT EXISTS (SELECT FROM pg_namespace AS n WHERE n.nspname = $1::text) AS "exists!"

@@ -1,4 +1,4 @@
--- Called by migrate::installed. The newest applied migration, and the oldest program it allows.
+-- Called by schema::installed. The newest applied migration, and the oldest program it allows.
 -- Locks nothing.
 -- Never zero rows: always one. No version, or no such table: the database is not migrated.
 --

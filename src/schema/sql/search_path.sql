@@ -1,4 +1,4 @@
--- Called by migrate::limited. Where a migration searches for names and creates new ones: first in the schema that the outbox is in.
+-- Called by schema::limited. Where a migration searches for names and creates new ones: first in the schema that the outbox is in.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT concat_ws(', ',

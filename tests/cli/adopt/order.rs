@@ -1,6 +1,6 @@
 //! Several columns can give the order of existing rows.
 
-use ordered_outbox::migrate::adopt::Adoption;
+use ordered_outbox::internals::adopt::Adoption;
 use test_support::Postgres;
 
 use super::fixture::{Shop, TIMESTAMP};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::Stdio;
 
-use ordered_outbox::{Store, without_inbox};
+use ordered_outbox::Store;
 use tokio::process::Child;
 use tokio::sync::Mutex;
 

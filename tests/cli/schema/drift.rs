@@ -1,6 +1,6 @@
 //! What `check`, `run` and `migrate` do about a schema that somebody changed.
 
-use ordered_outbox::migrate::known_version;
+use ordered_outbox::internals::known_version;
 
 use crate::logins::{Logins, ROLES};
 use test_support::program::{Outbox, Ran};

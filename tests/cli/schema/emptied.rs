@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 use ordered_outbox::Store;
-use ordered_outbox::migrate::known_version;
+use ordered_outbox::internals::known_version;
 use sqlx::Executor as _;
 
 use super::fixture::{RELEASED, assert_clean, assert_fails, deliver, enqueue, run, script, succeed};

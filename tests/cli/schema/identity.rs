@@ -40,7 +40,7 @@ async fn a_script_draws_a_source_each_time_that_it_installs() {
 
 #[tokio::test]
 async fn a_test_cleaner_works_after_a_script_of_any_version_and_changes_no_source() {
-    let newest = ordered_outbox::migrate::known_version();
+    let newest = ordered_outbox::internals::known_version();
     for version in [41, newest] {
         let database = Database::unmigrated(Postgres::Latest).await;
         let store = database.store().await;

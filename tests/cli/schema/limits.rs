@@ -1,7 +1,7 @@
 //! Schema 53 lowers the limits of a message, so its migration stops while a producer exceeds them.
 
 use ordered_outbox::Store;
-use ordered_outbox::migrate::known_version;
+use ordered_outbox::internals::known_version;
 
 use super::fixture::{RELEASED, assert_clean, assert_fails, deliver, run, script, succeed};
 use test_support::program::Outbox;

@@ -1,6 +1,6 @@
 //! `outbox migrate --print`
 
-use ordered_outbox::migrate::known_version;
+use ordered_outbox::internals::known_version;
 use serde_json::json;
 use sqlx::migrate::Migrate as _;
 use sqlx::{AssertSqlSafe, Executor as _};

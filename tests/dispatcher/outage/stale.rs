@@ -20,7 +20,7 @@ async fn a_thawed_workers_duplicate_is_dropped_and_fenced() {
     let publisher = outbox.publisher(quick().publish_timeout).await;
     outbox.seed(1, 2).await;
     // A claims 1 and is frozen before its send
-    let mut a = outbox.store.session();
+    let mut a = outbox.store.new_session();
     let claimed = internals::claim_in(&mut a, &request("A", 10)).await.unwrap().messages;
     assert_eq!(ids(&claimed), [1]);
     expire_leases(&outbox.store).await;
@@ -32,7 +32,7 @@ async fn a_thawed_workers_duplicate_is_dropped_and_fenced() {
     let outcomes = publisher.publish(&destination, &claimed).await;
     assert_eq!(order(&outbox), [(1, false), (2, false), (1, true)]);
     assert_eq!(outbox.sqs.delivered()["order-0"], [1, 2]);
-    let verdict = quick().patience.verdict(&claimed[0], outcomes[0].clone(), Duration::ZERO).unwrap();
+    let verdict = internals::verdict(&quick().patience, &claimed[0], outcomes[0].clone()).unwrap();
     let before = rows(&outbox.store).await;
     for verdict in [
         verdict,

@@ -21,7 +21,7 @@ async fn each_outbox(test: impl AsyncFn(&Database, &Store)) {
 
 /// The finding with these words, which must fail `outbox check`.
 async fn problem(store: &Store, words: &str) -> String {
-    let checks: Vec<_> = store.checks().await.into_iter().map(Check::strict).collect();
+    let checks: Vec<_> = store.checks().await.into_iter().map(ordered_outbox::internals::strict).collect();
     let found = checks.iter().find(|check| check.state == State::Problem && check.finding.contains(words));
     found.unwrap_or_else(|| panic!("no problem with `{words}`: {checks:#?}")).finding.clone()
 }
@@ -211,7 +211,7 @@ async fn repairs_stop_behind_a_long_transaction() {
 async fn another_role_claims_no_repair() {
     each_outbox(async |database, store| {
         run(store, "REVOKE ALL ON outbox_server FROM PUBLIC; ALTER SEQUENCE outbox_id_seq CACHE 2").await;
-        let repairs = as_reader(database).await.repair().await.unwrap();
+        let repairs = as_reader(database).await.fix_drift().await.unwrap();
         assert_eq!((repairs.fixed.len(), repairs.remaining.len()), (0, 2), "{repairs:?}");
     })
     .await;
@@ -284,7 +284,7 @@ async fn additions_that_may_be_harmless_only_warn() {
                    CREATE FUNCTION outbox_enqueue(int) RETURNS int RETURN 1; GRANT DELETE ON outbox TO PUBLIC";
     each_outbox(async |_, store| {
         run(store, &format!("{SWALLOW}; {changes}")).await;
-        let states = store.checks().await.into_iter().map(|check| check.strict().state);
+        let states = store.checks().await.into_iter().map(|check| ordered_outbox::internals::strict(check).state);
         assert_eq!(states.filter(|state| *state != State::Ok).collect::<Vec<_>>(), [State::Warning; 5]);
     })
     .await;

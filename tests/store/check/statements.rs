@@ -43,7 +43,7 @@ async fn only_statements_that_deliver_keep_a_dispatcher_down() {
             run(&store, &format!("ALTER TABLE {table} REPLICA IDENTITY NOTHING")).await;
             let check = store.checks().await.into_iter().find(|check| check.name == "statements").unwrap();
             assert!(check.finding.starts_with(statement), "{check:?}");
-            assert_eq!((check.state, check.strict().state), (state, State::Problem));
+            assert_eq!((check.state, ordered_outbox::internals::strict(check).state), (state, State::Problem));
             run(&store, &format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT")).await;
         }
     }

@@ -1,7 +1,8 @@
 //! A consumer's database, and short ways to use it.
 
 use ordered_outbox::Store;
-use ordered_outbox::without_inbox::{self, Arrival, Assignment, Delivery, Refusal, Resolution};
+use ordered_outbox::internals::{Assignment, Refusal, Resolution};
+use ordered_outbox::without_inbox::{self, Arrival, Delivery};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use test_support::{Database, Postgres};

@@ -1,7 +1,8 @@
 //! Late and unknown messages, from their arrival to their resolution.
 
 use ordered_outbox::State;
-use ordered_outbox::without_inbox::{self, Refusal, Resolution};
+use ordered_outbox::internals::{Refusal, Resolution};
+use ordered_outbox::without_inbox;
 
 use super::fixture::{Fixture, order};
 

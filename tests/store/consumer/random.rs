@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use ordered_outbox::without_inbox::{self, Assignment, Delivery, LateMessage, Resolution};
+use ordered_outbox::internals::{Assignment, LateMessage, Resolution};
+use ordered_outbox::without_inbox::{self, Delivery};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 

@@ -1,6 +1,7 @@
 //! Messages whose deduplication id, and with it their source, was replaced by a dead-letter queue.
 
-use ordered_outbox::without_inbox::{self, Resolution};
+use ordered_outbox::internals::Resolution;
+use ordered_outbox::without_inbox;
 use sqlx::Executor as _;
 
 use super::fixture::{Fixture, delivery, order, redriven};

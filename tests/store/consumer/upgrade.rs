@@ -1,6 +1,7 @@
 //! From the legacy form to the new one. `released/` has the SQL as it was released.
 
-use ordered_outbox::without_inbox::{self, Assignment};
+use ordered_outbox::internals::Assignment;
+use ordered_outbox::without_inbox;
 
 use super::fixture::{Fixture, delivery, order};
 use test_support::Postgres;

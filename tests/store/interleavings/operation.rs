@@ -123,7 +123,7 @@ impl Operation {
                 // `gates.sql` reads from the owner which messages the extension may follow.
                 let request = request(&format!("+{}", if subject.is_leased { after } else { 0 }), 100);
                 internals::extend_in(
-                    &mut store.session(),
+                    &mut store.new_session(),
                     &request,
                     &[Extension { after, owner: "setup".into(), rows: 10 }],
                 )

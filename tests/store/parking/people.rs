@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ordered_outbox::internals::{self, ClaimRequest, Finalized, Settlement, Verdict};
+use ordered_outbox::internals::{self, AuditFilter, ClaimRequest, Finalized, GateOrder, Settlement, Verdict};
 use ordered_outbox::operator::{Action, OperatorError};
-use ordered_outbox::store::{AnswerError, AuditFilter, GateFilter, GateOrder, HoldError, HoldKind, Overtaken};
+use ordered_outbox::store::{AnswerError, GateFilter, HoldError, HoldKind, Overtaken};
 use ordered_outbox::{Message, MessageId, Store};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ordered_outbox::config::{Backoff, Patience};
+use ordered_outbox::internals::GateOrder;
 use ordered_outbox::operator::Action;
 use ordered_outbox::publisher::RecordingPublisher;
-use ordered_outbox::store::{GateFilter, GateOrder};
+use ordered_outbox::store::GateFilter;
 use ordered_outbox::{Dispatcher, DispatcherConfig, MessageId, Outcome, Store, Trouble, enqueue_many};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

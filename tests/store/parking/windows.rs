@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::Position;
 use ordered_outbox::internals::{Claim, ClaimRequest, Look, Window};
-use ordered_outbox::store::Position;
 use ordered_outbox::{Store, internals};
 use sqlx::Connection as _;
 

@@ -12,7 +12,7 @@ use crate::without_inbox;
 use crate::without_inbox::Assignment;
 
 #[derive(Args, Debug)]
-pub(super) struct AssignArgs {
+pub(crate) struct AssignArgs {
     /// The name that the consumer passes to `outbox_deduplicate`
     #[arg(value_parser = not_blank)]
     consumer: String,

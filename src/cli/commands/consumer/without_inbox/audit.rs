@@ -11,7 +11,7 @@ use crate::without_inbox;
 use crate::without_inbox::AuditRecord;
 
 #[derive(Args, Debug)]
-pub(super) struct AuditArgs {
+pub(crate) struct AuditArgs {
     /// List the actions before this one
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i64).range(1..))]
     before: Option<i64>,

@@ -18,7 +18,7 @@ use crate::without_inbox::Resolution;
 const PAGE: u32 = 10_000;
 
 #[derive(Args, Debug)]
-pub(super) struct EraseArgs {
+pub(crate) struct EraseArgs {
     /// The exact aggregate id; includes its unordered messages, for every consumer and source
     #[arg(long, value_name = "ID", value_parser = Name::parse)]
     aggregate: Name,

@@ -11,7 +11,7 @@ use crate::without_inbox;
 use crate::without_inbox::LateMessage;
 
 #[derive(Args, Debug)]
-pub(super) struct LateArgs {
+pub(crate) struct LateArgs {
     /// List the entries after this one
     #[arg(long, value_name = "ENTRY", value_parser = clap::value_parser!(i64).range(1..))]
     after: Option<i64>,

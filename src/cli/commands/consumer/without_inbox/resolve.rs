@@ -13,7 +13,7 @@ use crate::without_inbox;
 use crate::without_inbox::Resolution;
 
 #[derive(Args, Debug)]
-pub(super) struct ResolveArgs {
+pub(crate) struct ResolveArgs {
     /// Entry numbers from `outbox consumer late`; resolved atomically
     #[arg(required = true, value_name = "ENTRY", value_parser = clap::value_parser!(i64).range(1..))]
     entries: Vec<i64>,

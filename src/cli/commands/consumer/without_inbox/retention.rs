@@ -10,7 +10,7 @@ use crate::store::Store;
 use crate::without_inbox;
 
 #[derive(Args, Debug)]
-pub(super) struct RetentionArgs {
+pub(crate) struct RetentionArgs {
     /// The new retention for all consumers of this schema, for example `14d`
     #[arg(value_parser = Span::positive, requires = "reason")]
     duration: Option<Span>,
