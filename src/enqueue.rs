@@ -4,11 +4,11 @@ use chrono::{DateTime, Utc};
 use sqlx::{Connection as _, PgConnection, Postgres, Transaction};
 
 use crate::database_error::describe;
+use crate::message::validation::{MAX_BYTES, attributes_size, check_new_attributes, payload_size, text_body_size};
 use crate::message::{BODY_HEADER, MessageId, NewMessage, TEXT_BODY};
-use crate::validation::{MAX_BYTES, attributes_size, check_new_attributes, payload_size, text_body_size};
 
-pub use crate::validation::InvalidMessage;
-use crate::validation::{MAX_AGGREGATE_ID_CHARS, check_aggregate_id};
+pub use crate::message::validation::InvalidMessage;
+use crate::message::validation::{MAX_AGGREGATE_ID_CHARS, check_aggregate_id};
 
 /// What an unordered message adds to its aggregate id: `#` and its own id, which has up to 19 digits.
 const OWN_ID_CHARS: usize = 20;

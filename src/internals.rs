@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+pub use crate::config::dispatcher::DEDUPLICATION_WINDOW;
 pub use crate::dispatcher::claim::cursor::Cursor;
 pub use crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension, Look, QueueOf, Window};
 use crate::dispatcher::claim::runs::RunShare;
@@ -32,7 +33,6 @@ pub use crate::inspect::verify::found::{
 use crate::message::{Message, MessageId, Status};
 use crate::model::check::Check;
 pub use crate::model::check::DriftFixes;
-pub use crate::model::config::DEDUPLICATION_WINDOW;
 pub use crate::model::fingerprint::Fingerprint;
 pub use crate::model::outcome::Verdict;
 use crate::model::outcome::{Outcome, Patience};
@@ -61,7 +61,7 @@ mod methods;
 
 /// What `outbox adopt` runs.
 pub mod adopt {
-    pub use crate::adopt::*;
+    pub use crate::schema::adopt::*;
 }
 
 /// The statements that `build.rs` composes, with positional parameters.
@@ -307,5 +307,5 @@ pub fn gate_kinds() -> Vec<serde_json::Value> {
 #[cfg(feature = "cli")]
 #[must_use]
 pub fn system_schema() -> serde_json::Value {
-    crate::system::keys::json_schema()
+    crate::config::system::keys::json_schema()
 }

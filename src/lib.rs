@@ -110,67 +110,47 @@
 #![cfg_attr(not(all(feature = "console", feature = "internals")), allow(dead_code, unused_imports, unreachable_pub))]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod binary;
 mod database_error;
 #[cfg(any(feature = "config-file", feature = "webhook"))]
 mod encoding;
 pub mod enqueue;
 mod message;
 pub mod service;
-mod validation;
 pub mod without_inbox;
 
-#[cfg(feature = "dispatcher")]
-mod adopt;
 #[cfg(feature = "cli")]
 mod cli;
+#[cfg(feature = "dispatcher")]
+pub mod config;
 #[cfg(feature = "console")]
 mod console;
-#[cfg(feature = "dispatcher")]
-mod consumers;
 #[cfg(feature = "dispatcher")]
 mod dispatcher;
 #[cfg(feature = "dispatcher")]
 mod display;
 #[cfg(feature = "dispatcher")]
 mod inbox;
-#[cfg(feature = "config-file")]
-mod input;
 #[cfg(feature = "dispatcher")]
 mod inspect;
 #[cfg(feature = "internals")]
 #[doc(hidden)]
 pub mod internals;
 #[cfg(feature = "dispatcher")]
-mod link;
-#[cfg(feature = "dispatcher")]
 mod model;
-#[cfg(feature = "monitoring")]
-mod monitor;
 #[cfg(feature = "dispatcher")]
 pub mod operator;
-#[cfg(feature = "config-file")]
-mod options;
-#[cfg(any(feature = "sqs", feature = "webhook"))]
-mod proxy;
 #[cfg(feature = "dispatcher")]
 pub mod publisher;
 #[cfg(feature = "dispatcher")]
-pub mod reconcile;
-#[cfg(feature = "dispatcher")]
 mod registry;
 #[cfg(feature = "dispatcher")]
-mod resend;
-#[cfg(feature = "cli")]
-mod restore;
+mod repair;
 #[cfg(feature = "dispatcher")]
 mod runtime;
 #[cfg(feature = "dispatcher")]
 mod schema;
 #[cfg(feature = "dispatcher")]
 pub mod store;
-#[cfg(feature = "config-file")]
-mod system;
 #[cfg(feature = "dispatcher")]
 mod telemetry;
 #[cfg(feature = "dispatcher")]
@@ -182,17 +162,9 @@ pub mod migrate {
     pub use crate::schema::{MigrateError, Migrated, SchemaError};
 }
 
-/// The parts of a [`DispatcherConfig`].
-#[cfg(feature = "dispatcher")]
-pub mod config {
-    pub use crate::model::backoff::Backoff;
-    pub use crate::model::config::{ConfigError, DispatcherConfig};
-    pub use crate::model::outcome::Patience;
-}
-
-pub use binary::NotBase64;
 #[doc(inline)]
 pub use enqueue::{EnqueueError, enqueue, enqueue_many};
+pub use message::binary::NotBase64;
 #[doc(inline)]
 pub use message::{Message, MessageId, NewMessage, Status, UnknownStatus};
 
@@ -202,13 +174,14 @@ pub use cli::main as cli_main;
 #[cfg(feature = "dispatcher")]
 #[doc(inline)]
 pub use {
+    config::dispatcher::{ConfigError, DispatcherConfig},
     dispatcher::{Dispatcher, DispatcherError, Summary},
     inbox::handler,
     model::check::{Check, State},
-    model::config::{ConfigError, DispatcherConfig},
     model::outcome::{Outcome, Trouble},
     model::publish_error::PublishError,
     publisher::Publisher,
+    repair::reconcile,
     store::{Store, StoreError},
     telemetry::health::Health,
 };
@@ -219,7 +192,7 @@ pub use {
 };
 #[cfg(feature = "monitoring")]
 pub use {
-    monitor::Monitor,
+    runtime::monitor::Monitor,
     telemetry::exporter::{Exporter, ExporterError},
 };
 

@@ -9,7 +9,10 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use crate::binary::{self, BINARY_HEADER};
+use self::binary::BINARY_HEADER;
+
+pub(crate) mod binary;
+pub(crate) mod validation;
 
 /// A message's row id. Ids increase within an aggregate, and consumers deduplicate by them.
 pub type MessageId = i64;

@@ -4,7 +4,6 @@ pub(crate) mod backoff;
 pub(crate) mod bottleneck;
 pub(crate) mod cause;
 pub(crate) mod check;
-pub(crate) mod config;
 pub(crate) mod error_code;
 pub(crate) mod event_type;
 pub(crate) mod fingerprint;

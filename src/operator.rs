@@ -64,5 +64,5 @@ pub use wait::{Delay, NotSent, Waited, wait_until_sent};
 /// [`cancel`](resend::cancel) ends it from any process.
 pub mod resend {
     #[doc(inline)]
-    pub use crate::resend::*;
+    pub use crate::repair::resend::*;
 }

@@ -9,6 +9,7 @@ use crate::model::outcome::Outcome;
 
 pub(crate) mod entry;
 mod limits;
+pub(crate) mod link;
 pub mod recording;
 pub(crate) mod rejection;
 pub(crate) mod routes;

@@ -11,6 +11,7 @@ use crate::store::{Store, StoreError, failed, has_sqlstate};
 use crate::transport::lines::{FILE_PREFIX, STDOUT};
 
 pub(crate) mod agreement;
+pub(crate) mod consumers;
 pub(crate) mod identity;
 pub(crate) mod lease;
 pub(crate) mod services;

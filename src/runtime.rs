@@ -17,6 +17,8 @@ pub(crate) mod consumers;
 pub(crate) mod host;
 pub(crate) mod listing;
 pub(crate) mod mistakes;
+#[cfg(feature = "monitoring")]
+pub(crate) mod monitor;
 pub(crate) mod overtaking;
 pub(crate) mod part;
 pub(crate) mod protection;

@@ -32,6 +32,7 @@ use crate::database_error::{describe, describe_migration, describe_with_remedy};
 use crate::store::quoted;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
+pub(crate) mod adopt;
 pub(crate) mod defaults;
 pub(crate) mod drift;
 mod history;

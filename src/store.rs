@@ -45,7 +45,7 @@ pub use {
     crate::operator::hold::HoldError,
     crate::operator::replacement::NewFields,
     crate::operator::resolution::{Answer, AnswerError, NewContents, Overtaken},
-    crate::resend::records::Resend,
+    crate::repair::resend::records::Resend,
 };
 
 // `statement!`, which runs a statement that `build.rs` has composed.

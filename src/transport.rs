@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use self::client::AnyClient;
 use self::routing::Routing;
+use crate::config::dispatcher::DEDUPLICATION_WINDOW;
+use crate::message::validation::MAX_BYTES;
 use crate::model::check::Check;
-use crate::model::config::DEDUPLICATION_WINDOW;
 use crate::publisher::{Limits, Routes};
 use crate::store::Store;
-use crate::validation::MAX_BYTES;
 
 #[cfg(feature = "sqs")]
 pub(crate) mod aws;
@@ -20,6 +20,8 @@ pub(crate) mod inbox;
 pub(crate) mod kafka;
 #[cfg_attr(not(feature = "sqs"), expect(unreachable_pub, reason = "only that feature exports it"))]
 pub mod lines;
+#[cfg(any(feature = "sqs", feature = "webhook"))]
+mod proxy;
 #[cfg(feature = "sns")]
 pub mod routed;
 pub(crate) mod routing;

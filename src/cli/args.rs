@@ -14,11 +14,11 @@ use super::commands::{
 };
 use super::help;
 use super::output::LogFormat;
-use crate::input::values::Bare;
-use crate::options::database::DatabaseArgs;
-use crate::options::migrate::MigrateArgs;
-use crate::options::run::{QUEUE_VARIABLE, ReceiveArgs, RunArgs};
-use crate::options::usage::without_empty_variable;
+use crate::config::input::values::Bare;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::options::migrate::MigrateArgs;
+use crate::config::options::run::{QUEUE_VARIABLE, ReceiveArgs, RunArgs};
+use crate::config::options::usage::without_empty_variable;
 
 /// Below the help of every subcommand.
 const AFTER_HELP: &str = "\

@@ -7,15 +7,15 @@ use clap::{ArgMatches, Args as _, CommandFactory as _};
 use tracing::warn;
 
 use super::args::{Cli, Command};
+use crate::config::input::values::bare;
+use crate::config::options::transports::TransportArgs;
+use crate::config::options::usage::BadUsage;
+use crate::config::system::file;
+use crate::config::system::overlay::overlay;
+use crate::config::system::settings::{Setting, Settings};
+use crate::config::system::{Declaration, Part, System, choices, findings};
 use crate::display::suggestion;
-use crate::input::values::bare;
 use crate::model::locator::option;
-use crate::options::transports::TransportArgs;
-use crate::options::usage::BadUsage;
-use crate::system::file;
-use crate::system::overlay::overlay;
-use crate::system::settings::{Setting, Settings};
-use crate::system::{Declaration, Part, System, choices, findings};
 
 const DEFAULT_PATH: &str = "outbox.toml";
 

@@ -7,8 +7,8 @@ use super::commands::{
     stop_waiting, unhold, unskip, verify,
 };
 use super::output::Output;
-use crate::options::database::DatabaseArgs;
-use crate::system::{Part, System};
+use crate::config::options::database::DatabaseArgs;
+use crate::config::system::{Part, System};
 
 pub(super) async fn execute(command: Command, system: &System, output: Output) -> anyhow::Result<()> {
     let on = On { system, output };

@@ -8,10 +8,10 @@ use clap::ValueEnum as _;
 use clap::error::ErrorKind;
 
 use super::output::{self, LogFormat};
+use crate::config::dispatcher::ConfigError;
+use crate::config::options::usage::{BadUsage, describe};
 use crate::display::sentence::{safe, sentence};
 use crate::display::suggestion;
-use crate::model::config::ConfigError;
-use crate::options::usage::{BadUsage, describe};
 use crate::runtime::checks::StartupCause;
 use crate::runtime::start::StartupFailed;
 use crate::store::StoreError;

@@ -6,8 +6,8 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
 use super::output::LogFormat;
-use crate::input::values::entries;
-use crate::options::usage::BadUsage;
+use crate::config::input::values::entries;
+use crate::config::options::usage::BadUsage;
 
 /// Libraries that report more at `info` than a person wants to know; a filter that names them wins. `aws_config` is off:
 /// of a credential process that fails, it logs what that printed, which can be a secret. So is `sqlx_postgres::options`: it

@@ -12,9 +12,11 @@ use super::options::filter::FilterArgs;
 use super::options::target::{Bulk, Target};
 use super::output::Output;
 use super::progress;
+use crate::config::input::values::Rate;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::options::usage::BadUsage;
 use crate::display::gates::{LISTED, override_warning, reordered_lines, reordering_warning};
 use crate::display::text::{self, messages, one_line};
-use crate::input::values::Rate;
 use crate::inspect::blocked;
 use crate::message::MessageId;
 use crate::model::gate_kind::GateKind;
@@ -24,8 +26,6 @@ use crate::operator::{
     Action, Applied, Obstacle, OperatorError, OrderObstacle, OrderRefused, Plan, Preview, Progress, Reordered, Risk,
     Stopped, wait_until_sent,
 };
-use crate::options::database::DatabaseArgs;
-use crate::options::usage::BadUsage;
 use crate::store::Store;
 
 mod confirm;

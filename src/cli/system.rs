@@ -2,9 +2,9 @@
 
 use super::failure::{self, Reported};
 use super::output::Output;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::system::{Part, System};
 use crate::display::waits::WaitRemedies;
-use crate::options::database::DatabaseArgs;
-use crate::system::{Part, System};
 use crate::telemetry::scope;
 
 impl System {

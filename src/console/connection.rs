@@ -13,7 +13,6 @@ use super::access::User;
 use super::cache::{Cache, Reading};
 use super::declared::{Declared, RepairPlanner};
 use super::failure::Failure;
-use crate::consumers::Consumer;
 use crate::display::sentence::{safe, sentence};
 use crate::display::waits::WaitRemedies;
 use crate::inbox::effects::Contradictions;
@@ -28,14 +27,16 @@ use crate::message::MessageId;
 use crate::model::check::Check;
 use crate::model::locator::{Locator, UrlSource};
 use crate::operator::hold::Hold;
-use crate::reconcile::schedule::{self, Recorded};
 use crate::registry::InTrouble;
+use crate::registry::consumers::Consumer;
 use crate::registry::lease::RouteConflict;
-use crate::resend::records::Resend;
+use crate::repair::reconcile::schedule::{self, Recorded};
+use crate::repair::resend;
+use crate::repair::resend::records::Resend;
 use crate::store::{Login, Store, StoreError};
 use crate::transport::Transports;
 use crate::transport::inbox::InboxName;
-use crate::{inbox, inspect, operator, registry, resend, schema, without_inbox};
+use crate::{inbox, inspect, operator, registry, schema, without_inbox};
 
 /// Requests queue for these, so tabs cannot add load beyond them.
 const POOL_SIZE: u32 = 4;

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use crate::inbox::subscription::Subscription;
 use crate::inspect::show::Row;
 use crate::model::locator::UrlSource;
-use crate::restore::{Repair, RepairReport};
+use crate::repair::restore::{Repair, RepairReport};
 
 pub(crate) struct Declared {
     pub(crate) service: String,

@@ -22,7 +22,7 @@ use super::tasks::recovery::Reaper;
 use super::tasks::reporter::Reporter;
 use super::tasks::route_lease::Renewer;
 use super::tasks::{Loops, sampler};
-use crate::model::config::DispatcherConfig;
+use crate::config::dispatcher::DispatcherConfig;
 use crate::store::Store;
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics;

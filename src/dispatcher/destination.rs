@@ -275,10 +275,10 @@ impl DestinationState {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::config::dispatcher::DispatcherConfig;
     use crate::dispatcher::capacity::tests::claimed_message;
     use crate::message::MessageId;
     use crate::model::backoff::Backoff;
-    use crate::model::config::DispatcherConfig;
     use crate::model::outcome::Trouble;
     use crate::publisher::{Limits, Publisher, RecordingPublisher};
 

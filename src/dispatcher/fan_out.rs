@@ -24,14 +24,14 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until};
 
 use super::lag::{Lag, ServerKeys};
-use crate::consumers::catch_up::{PROMPT, PayError, Payer};
-use crate::consumers::debts::{self, ConsumerId, Missed};
-use crate::consumers::standing::{self, ConsumerStanding};
 use crate::message::{Message, MessageId};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::server::{ServerFence, ServerStart};
 use crate::publisher::entry::Entry;
 use crate::publisher::{Destination, Publisher as _};
+use crate::registry::consumers::catch_up::{PROMPT, PayError, Payer};
+use crate::registry::consumers::debts::{self, ConsumerId, Missed};
+use crate::registry::consumers::standing::{self, ConsumerStanding};
 use crate::store::{Store, StoreError};
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::inbox::{Failure, InboxPublisher, Receipt, entries};

@@ -13,9 +13,9 @@ use super::records::Records;
 use super::tasks::recovery::LostClaims;
 use super::tasks::route_lease::RouteKeeper;
 use super::wakeup::Wakeup;
-use crate::link::Linker;
+use crate::config::dispatcher::DispatcherConfig;
 use crate::message::MessageId;
-use crate::model::config::DispatcherConfig;
+use crate::publisher::link::Linker;
 use crate::store::Store;
 use crate::telemetry::health::Health;
 

@@ -3,12 +3,12 @@
 use serde_json::Value;
 
 use super::text::{age, messages, one_line, precise_time};
-use crate::consumers::healing::verdict::Wait;
-use crate::consumers::{Backlog, Consumer, ConsumerRoute};
 use crate::inspect::audit::Answered;
 use crate::model::locator::option;
 use crate::model::shell::shell_word;
 use crate::publisher::Destination;
+use crate::registry::consumers::healing::verdict::Wait;
+use crate::registry::consumers::{Backlog, Consumer, ConsumerRoute};
 use crate::transport::inbox::command;
 
 /// How an operator writes the aggregate type of a route that has all.

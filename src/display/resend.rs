@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use super::text::{self, age, messages, one_line, precise_time};
 use crate::display::suggestion::literal;
-use crate::resend::records::{Resend, Resent};
-use crate::resend::{Period, Preview, Purpose, Report};
+use crate::repair::resend::records::{Resend, Resent};
+use crate::repair::resend::{Period, Preview, Purpose, Report};
 
 const UNSENDABLE: &str = "unsendable, with no room for the header outbox-original-id";
 const UNMARKED: &str =

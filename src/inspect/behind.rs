@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::sample::SETTINGS;
-use crate::consumers::{self, Backlog, Consumer, Owed};
 use crate::message::MessageId;
+use crate::registry::consumers::{self, Backlog, Consumer, Owed};
 use crate::store::executor::To;
 use crate::store::{Store, StoreError, failed};
 
@@ -46,7 +46,7 @@ pub(crate) async fn sample_backlogs(store: &Store) -> Result<Vec<Behind>, StoreE
     for consumer in consumers::recorded(store).await? {
         let mut owed = Backlog::default();
         if consumer.behind_since.is_some() {
-            owed = sqlx::query_file_as!(Backlog, "src/consumers/sql/backlog.sql", consumer.id, MAX_COUNT)
+            owed = sqlx::query_file_as!(Backlog, "src/registry/consumers/sql/backlog.sql", consumer.id, MAX_COUNT)
                 .fetch_one(store.through(To::OwnTransaction(store, Some(SETTINGS))))
                 .await
                 .map_err(failed("sample what an inbox is owed"))?;

@@ -8,11 +8,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::guard_waits::guard_waits;
 use super::surroundings;
-use crate::adopt::Installed;
+use crate::config::dispatcher::{ConfigError, MIN_CONNECTIONS};
 use crate::inbox::effects::Contradictions;
 use crate::model::check::{ADOPTION, CHECK_TIMEOUT, Check, READ_ONLY, State};
-use crate::model::config::{ConfigError, MIN_CONNECTIONS};
 use crate::registry::shared_inbox;
+use crate::schema::adopt::Installed;
 use crate::schema::drift::{INDEXES, REVIEW};
 use crate::schema::{self, POSTGRES_VERSIONS, SchemaError};
 use crate::store::error::{Unchecked, query_by};

@@ -15,10 +15,10 @@ use super::{replacement, resolution};
 use crate::inbox;
 use crate::inbox::effects::{Contradiction, Effect};
 use crate::inspect::gate_kinds::GateKinds;
+use crate::message::validation::{json, text_body_size};
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
 use crate::store::{Store, StoreError, failed};
-use crate::validation::{json, text_body_size};
 
 /// Why a refused message is not simply retried.
 pub(super) const RECORDED: &str = "its handler committed outbox_apply and then failed, so it would now be dropped as a \

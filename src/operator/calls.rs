@@ -4,10 +4,10 @@ use sqlx::PgConnection;
 
 use super::resolution::Answer;
 use crate::inspect::calls::{self, CallState};
+use crate::message::validation::MAX_BYTES;
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
 use crate::store::{Store, StoreError, failed};
-use crate::validation::MAX_BYTES;
 
 const KEY_EXPIRED: &str = "the provider may have executed its call, and forgotten the idempotency key. Look it up \
                            there. If it was executed, retry it with --result-file, and otherwise add --not-executed";

@@ -4,8 +4,8 @@ use serde::Serialize;
 
 use super::error::OperatorError;
 use super::resolution::AnswerError;
-use crate::consumers::{self, Owed};
 use crate::message::{MessageId, Status, UnknownStatus};
+use crate::registry::consumers::{self, Owed};
 use crate::store::{Store, StoreError, failed};
 
 /// Maximum messages per statement and transaction.

@@ -11,7 +11,7 @@ use sqlx::{Postgres, Transaction};
 
 use crate::message::MessageId;
 use crate::model::target::HoldKind;
-use crate::resend;
+use crate::repair::resend;
 use crate::store::{Store, StoreError, failed};
 
 pub(super) mod target;

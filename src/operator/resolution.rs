@@ -6,10 +6,10 @@ use sqlx::{PgConnection, Postgres, Transaction};
 
 use crate::inspect::blocked::{self, Blocked};
 use crate::inspect::show::Row;
+use crate::message::validation::{InvalidMessage, check_headers, check_payload};
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
 use crate::store::{Store, StoreError, failed};
-use crate::validation::{InvalidMessage, check_headers, check_payload};
 use crate::{inbox, inspect, registry};
 
 /// An operator's resolution of a dead message.

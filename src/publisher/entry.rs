@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use chrono::SecondsFormat;
 use tracing::warn;
 
+use crate::message::validation::preflight::{self, CREATED_AT, DROPPED_FOR_ROOM, Unsendable};
+use crate::message::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_ATTRIBUTES, OUTBOX_ID, is_trace_header};
 use crate::message::{LINK_HEADER, MOVED_TO_HEADER, Message};
-use crate::validation::preflight::{self, CREATED_AT, DROPPED_FOR_ROOM, Unsendable};
-use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_ATTRIBUTES, OUTBOX_ID, is_trace_header};
 
 /// The attribute by which a message names its predecessor.
 const LINK: &str = "outbox-link";
@@ -147,7 +147,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::validation::MAX_BYTES;
+    use crate::message::validation::MAX_BYTES;
 
     const PLAIN_LINK: &str = "shop-7 queue - 5 1 order Placed";
     const LINK_WITH_TIME: &str = "shop-7 queue 1970-01-01T00:00:00.000000Z 5 1 order Placed";

@@ -1,8 +1,8 @@
 //! The error of a message whose contents are rejected, which is stored as `CODE: details`.
 
+use crate::message::validation::preflight::Unsendable;
 use crate::model::outcome::Outcome;
 use crate::model::publish_error::Origin;
-use crate::validation::preflight::Unsendable;
 
 /// Which component rejected a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

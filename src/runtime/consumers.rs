@@ -3,9 +3,9 @@
 use tokio::time::timeout;
 
 use super::setup::{DeliveryTarget, Setup};
-use crate::consumers::{self, Backlog, Consumer, ConsumerRoute};
 use crate::display::consumers::{lag, owed, removal, types};
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
+use crate::registry::consumers::{self, Backlog, Consumer, ConsumerRoute};
 use crate::registry::lease::{RouteTable, destination};
 use crate::store::{Store, StoreError};
 use crate::transport::Kind;

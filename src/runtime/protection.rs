@@ -8,7 +8,7 @@ use crate::inbox;
 use crate::inspect::check::risks::check_replication;
 use crate::model::check::{CHECK_TIMEOUT, Check};
 use crate::model::warning::Warning;
-use crate::reconcile::schedule;
+use crate::repair::reconcile::schedule;
 use crate::store::Store;
 
 /// The warnings that the part does not ignore.

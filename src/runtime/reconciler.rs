@@ -23,10 +23,10 @@ use tracing::{error, info, warn};
 
 use crate::display::sentence::{safe, with_causes};
 use crate::model::moment::Moment;
-use crate::reconcile::pair::{InboxIdentity, Pair, Sighting, Stores, Verdict};
-use crate::reconcile::progress::{FullComparison, FullSummary, Progress, Timing};
-use crate::reconcile::schedule::{self, ScheduleKey};
-use crate::reconcile::{Coverage, Findings, Reason, ReconcileError};
+use crate::repair::reconcile::pair::{InboxIdentity, Pair, Sighting, Stores, Verdict};
+use crate::repair::reconcile::progress::{FullComparison, FullSummary, Progress, Timing};
+use crate::repair::reconcile::schedule::{self, ScheduleKey};
+use crate::repair::reconcile::{Coverage, Findings, Reason, ReconcileError};
 use crate::store::Store;
 use crate::telemetry::{metrics, scope};
 

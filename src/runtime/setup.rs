@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use super::host::Host;
 use super::listing::Listing;
+use crate::config::dispatcher::DispatcherConfig;
 use crate::inbox::receiving::VISIBILITY_TIMEOUT;
 use crate::inspect::check::budget::{PlannedPool, PoolUser};
 use crate::model::check::Check;
-use crate::model::config::DispatcherConfig;
 use crate::model::warning::Warning;
 use crate::publisher::Destination;
 use crate::store::Login;

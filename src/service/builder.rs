@@ -13,9 +13,9 @@ use super::function_table::FunctionTable;
 use super::functions::Functions;
 use super::outbox::Outbox;
 use super::schedule::ReconcileSchedule;
+use crate::config::dispatcher::DispatcherConfig;
 use crate::inbox::handler::report::ErrorHook;
 use crate::inbox::handler::{HandlerError, Sharing};
-use crate::model::config::DispatcherConfig;
 use crate::model::setting::database_url;
 use crate::model::warning::Warning;
 use crate::registry::default_owner;
@@ -56,7 +56,7 @@ pub struct Service {
     pub(super) ignored_warnings: Vec<Warning>,
     /// `outbox.toml`, in which the service's parts are selected.
     #[cfg(feature = "config-file")]
-    pub(super) file: Option<Arc<crate::system::System>>,
+    pub(super) file: Option<Arc<crate::config::system::System>>,
 }
 
 /// Another service's database.

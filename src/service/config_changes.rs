@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::model::config::DispatcherConfig;
+use crate::config::dispatcher::DispatcherConfig;
 
 type Change = dyn Fn(&mut DispatcherConfig) + Send + Sync;
 

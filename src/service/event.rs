@@ -6,8 +6,8 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 
 use super::event_type::EventType;
-use crate::binary::BINARY_HEADER;
 use crate::inbox::handler::{self, Cause, EventTimes, HandlerError};
+use crate::message::binary::BINARY_HEADER;
 use crate::model::trace::TraceHeaders;
 
 /// The source of every event in a test.

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use super::error::{Error, ErrorKind};
 use super::payload;
 use crate::message::NewMessage;
-use crate::validation::json::has_number_that_jsonb_changes;
+use crate::message::validation::json::has_number_that_jsonb_changes;
 
 /// An event's aggregate type and name, and the type of its payload.
 ///

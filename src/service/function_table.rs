@@ -16,8 +16,8 @@ use super::payload;
 use super::trace::{self, Trace};
 use crate::inbox::handler::remote::{CallSettings, FirstStep, RemoteFunction};
 use crate::inbox::handler::{self, HandlerError, TransactionFn};
+use crate::message::validation::MAX_BYTES;
 use crate::model::event_type::unversioned;
-use crate::validation::MAX_BYTES;
 
 /// A running call of a function.
 pub(super) type Call<'a> = BoxFuture<'a, Result<(), HandlerError>>;

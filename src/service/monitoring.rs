@@ -11,8 +11,8 @@ use tracing::{info, warn};
 use super::builder::Service;
 use crate::model::listen::Listen;
 use crate::model::setting::bare;
-use crate::monitor::listen::bind;
-use crate::monitor::{Monitor, Server, shared_exporter};
+use crate::runtime::monitor::listen::bind;
+use crate::runtime::monitor::{Monitor, Server, shared_exporter};
 use crate::runtime::part::Part;
 use crate::telemetry::exporter::{self, Exporter};
 

@@ -11,13 +11,13 @@ use tracing::{info, warn};
 
 use super::builder::{Service, is_dev};
 use super::error::{Error, ErrorKind};
+use crate::config::dispatcher::MAX_LONG_LEASE;
 use crate::display::sentence::safe;
 use crate::inbox;
 use crate::inbox::handler::Handler;
 use crate::inbox::handler::remote::RemoteFunction;
-use crate::model::config::MAX_LONG_LEASE;
 use crate::publisher::Publisher as _;
-use crate::reconcile::pair::Verdict;
+use crate::repair::reconcile::pair::Verdict;
 use crate::runtime::checks::StartupCause;
 use crate::runtime::part::Part;
 use crate::runtime::reconciler::Reconciler;

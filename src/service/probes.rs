@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use crate::monitor::Monitor;
+use crate::runtime::monitor::Monitor;
 
 const ENDED: &str = "the service's pipeline has ended with an error: see the log";
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use crate::model::moment::Moment;
 use crate::model::setting;
-use crate::reconcile::pair::{DeclaredPair, Pair};
-use crate::reconcile::progress::{FULL_INTERVAL, SHORT_INTERVAL};
-use crate::reconcile::{FileLink, Scope};
+use crate::repair::reconcile::pair::{DeclaredPair, Pair};
+use crate::repair::reconcile::progress::{FULL_INTERVAL, SHORT_INTERVAL};
+use crate::repair::reconcile::{FileLink, Scope};
 use crate::runtime::reconciler::Reconciler;
 use crate::store::Login;
 use crate::transport::Kind;

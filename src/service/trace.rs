@@ -6,8 +6,8 @@ use {
     opentelemetry_sdk::propagation::TraceContextPropagator, std::collections::HashMap,
 };
 
+use crate::message::validation::{MAX_BYTES, MAX_HEADERS, is_trace_header};
 use crate::message::{BODY_HEADER, NewMessage};
-use crate::validation::{MAX_BYTES, MAX_HEADERS, is_trace_header};
 
 const PARENT: &str = "traceparent";
 const STATE: &str = "tracestate";

@@ -24,9 +24,9 @@ pub(crate) use self::config::AwsConfig;
 use self::failure::untrusted;
 pub(crate) use self::slow_credentials::NameSlowCredentials;
 use super::Kind;
+use crate::message::validation::MAX_BYTES;
 use crate::model::check::CHECK_TIMEOUT;
 use crate::model::outcome::Trouble;
-use crate::validation::MAX_BYTES;
 
 pub(super) mod batches;
 pub(super) mod check;

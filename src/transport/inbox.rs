@@ -16,6 +16,7 @@ use super::client::Client;
 use super::{Batch, INBOX_PREFIX, Kind};
 use crate::inbox::has_dispatcher;
 use crate::message::Message;
+use crate::message::validation::{MAX_BYTES, preflight};
 use crate::model::check::{Check, State};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::server::ServerFence;
@@ -27,7 +28,6 @@ use crate::schema::{self, pause};
 use crate::store::{Login, Store, StoreError, is_refused};
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::telemetry::scope;
-use crate::validation::{MAX_BYTES, preflight};
 
 mod storing;
 pub(crate) mod watermark;

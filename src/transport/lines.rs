@@ -15,9 +15,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::client::Client;
 use crate::message::Message;
+use crate::message::validation::{MAX_BYTES, has_surrogate_escape, preflight};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::{Destination, Limits, Publisher};
-use crate::validation::{MAX_BYTES, has_surrogate_escape, preflight};
 
 /// The name of standard output as a destination.
 pub(crate) const STDOUT: &str = "stdout";

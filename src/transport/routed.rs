@@ -7,11 +7,11 @@ use super::Kind;
 use super::sns::{SnsError, SnsPublisher};
 use super::sqs::{SqsError, SqsPublisher};
 use crate::message::Message;
+use crate::message::validation::preflight;
 use crate::model::check::Check;
 use crate::model::outcome::Outcome;
 use crate::publisher::routes::Routes;
 use crate::publisher::{Destination, Limits, Publisher};
-use crate::validation::preflight;
 
 /// Routes each message by aggregate type to an SQS FIFO queue (URL) or an SNS FIFO topic (ARN).
 #[derive(Clone, Debug)]

@@ -11,11 +11,11 @@ use super::aws::batches::Batches;
 use super::aws::{AwsConfig, MAX_ENTRIES};
 use super::client::Client;
 use crate::message::Message;
+use crate::message::validation::preflight;
 use crate::model::check::{Check, State};
 use crate::model::outcome::Outcome;
 use crate::publisher::routes::Targets;
 use crate::publisher::{Destination, Limits, Publisher};
-use crate::validation::preflight;
 
 pub(super) mod check;
 mod client;

@@ -9,12 +9,12 @@ use super::Kind;
 use super::aws::batches::Batches;
 use super::client::Client;
 use crate::message::Message;
+use crate::message::validation::preflight;
 use crate::model::check::Check;
 use crate::model::outcome::Outcome;
 use crate::publisher::routes::Targets;
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::transport::aws::{AwsConfig, credentials};
-use crate::validation::preflight;
 
 pub(crate) mod attributes;
 pub(super) mod check;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::envelope::Envelope;
-use crate::binary::{self, BINARY_HEADER, NotBase64};
 use crate::message::MessageId;
-use crate::validation::{AGGREGATE_TYPE, OUTBOX_ID};
+use crate::message::binary::{self, BINARY_HEADER, NotBase64};
+use crate::message::validation::{AGGREGATE_TYPE, OUTBOX_ID};
 
 /// A received message. A late one is stored in this form, as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

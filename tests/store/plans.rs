@@ -805,7 +805,7 @@ async fn the_order_check_of_a_retry_reads_only_its_aggregate() {
 async fn the_search_for_a_predecessor_reads_a_fixed_number_of_its_aggregates_messages() {
     let guard = Guard {
         name: "predecessors",
-        sql: include_str!("../../src/link/sql/predecessors.sql"),
+        sql: include_str!("../../src/publisher/link/sql/predecessors.sql"),
         arguments: "'{19999,20000}', '{orders.fifo,orders.fifo}', 'shop', 60, 32",
         given: "",
         leads: "outbox_done_by_aggregate",

@@ -6,13 +6,13 @@ use serde_json::json;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
+use crate::config::input::values::{name, not_blank};
+use crate::config::options::database::DatabaseArgs;
+use crate::config::options::kafka::topic;
 use crate::display::gaps::summary;
 use crate::display::text::{exact_name, messages};
 use crate::inbox::subscription::{self, Subscription};
 use crate::inbox::{self, discards, external, gaps};
-use crate::input::values::{name, not_blank};
-use crate::options::database::DatabaseArgs;
-use crate::options::kafka::topic;
 use crate::store::Store;
 use crate::transport::KAFKA_PREFIX;
 

@@ -4,15 +4,15 @@ use anyhow::bail;
 use clap::{Args, ValueEnum};
 use serde_json::json;
 
-use crate::adopt::{Decisions, Encoding, Mapping, Plan, Proposal, Removal, STEP};
 use crate::cli::output::Output;
 use crate::cli::progress;
+use crate::config::input::values::{not_blank, pair};
+use crate::config::options::database::DatabaseArgs;
 use crate::display::text::{self, messages, one_line};
-use crate::input::values::{not_blank, pair};
 use crate::inspect;
-use crate::options::database::DatabaseArgs;
 use crate::runtime::checks::StartupCause;
 use crate::runtime::start::StartupFailed;
+use crate::schema::adopt::{Decisions, Encoding, Mapping, Plan, Proposal, Removal, STEP};
 use crate::store::Store;
 use crate::transport::sqs::SqsPublisher;
 

@@ -5,13 +5,13 @@ use serde::Serialize;
 
 use crate::cli::output::Output;
 use crate::cli::unordered;
+use crate::config::input::message_ref::MessageRef;
+use crate::config::input::name::Name;
+use crate::config::options::database::DatabaseArgs;
 use crate::display::consumers::change;
 use crate::display::text::{self, one_line};
-use crate::input::message_ref::MessageRef;
-use crate::input::name::Name;
 use crate::inspect;
 use crate::inspect::audit::{Answered, AuditFilter};
-use crate::options::database::DatabaseArgs;
 
 /// Which audit entries to list.
 #[derive(Args, Clone, Debug)]

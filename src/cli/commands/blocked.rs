@@ -9,6 +9,8 @@ use serde::Serialize;
 use crate::cli::options::filter::FilterArgs;
 use crate::cli::options::page::{Cursor, Sort, cursor, order};
 use crate::cli::output::Output;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::system::System;
 use crate::display::gates::{error_cell, explanations};
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::display::suggestion::literal;
@@ -23,9 +25,7 @@ use crate::inspect::waits::{self, Wait, WaitSummary};
 use crate::message::MessageId;
 use crate::model::gate_kind::GateKind;
 use crate::model::outcome::without_response;
-use crate::options::database::DatabaseArgs;
 use crate::store::{Store, StoreError};
-use crate::system::System;
 use crate::{display, inbox, inspect};
 
 /// The longest cause in a table, in characters.

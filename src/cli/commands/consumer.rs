@@ -3,10 +3,10 @@
 use clap::{Args, Subcommand};
 
 use crate::cli::output::Output;
-use crate::consumers::changes::ALL_TYPES;
+use crate::config::input::values::name;
+use crate::config::system::System;
 use crate::display;
-use crate::input::values::name;
-use crate::system::System;
+use crate::registry::consumers::changes::ALL_TYPES;
 
 mod add;
 mod list;

@@ -9,16 +9,16 @@ use serde::Serialize;
 
 use self::stdin::StdinArgs;
 use crate::cli::output::Output;
+use crate::config::input::payload::read_payload;
+use crate::config::input::time::time;
+use crate::config::input::values::{name, pair};
+use crate::config::options::database::DatabaseArgs;
+use crate::config::options::usage::BadUsage;
 use crate::display::text::precise_time;
 use crate::encoding::without_mark;
-use crate::input::payload::read_payload;
-use crate::input::time::time;
-use crate::input::values::{name, pair};
+use crate::message::validation::json;
 use crate::message::{MessageId, NewMessage};
-use crate::options::database::DatabaseArgs;
-use crate::options::usage::BadUsage;
 use crate::store::Store;
-use crate::validation::json;
 
 mod line;
 mod lines;

@@ -7,13 +7,13 @@ use serde_json::json;
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
 use crate::cli::resolve::{confirm, listed};
+use crate::config::input::message_ref::MessageRef;
+use crate::config::input::name::Name;
+use crate::config::input::values::not_blank;
+use crate::config::options::database::DatabaseArgs;
 use crate::display::text::messages;
-use crate::input::message_ref::MessageRef;
-use crate::input::name::Name;
-use crate::input::values::not_blank;
 use crate::message::MessageId;
 use crate::operator::{EraseTarget, Erased, Erasure, OperatorError};
-use crate::options::database::DatabaseArgs;
 
 const REMAINS: &str = "not erased: aggregate ids, types and reasons in the outbox and its audit log; copies in \
                        backups, logs, adopted tables, queues and consumers (erase there too)";

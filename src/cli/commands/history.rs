@@ -5,14 +5,16 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::cli::output::Output;
+use crate::config::input::name::Name;
+use crate::config::input::time::moment;
+use crate::config::input::values::message_id;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::system::System;
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::display::suggestion::completed;
 use crate::display::text::{self, one_line, precise_time};
 use crate::display::waits::{WaitRemedies, WaitWithCommands, lacks};
 use crate::inbox::effects::Effect;
-use crate::input::name::Name;
-use crate::input::time::moment;
-use crate::input::values::message_id;
 use crate::inspect::audit::Answered;
 use crate::inspect::behind::OwedMessages;
 use crate::inspect::history::{History, HistoryPart, resolutions};
@@ -21,11 +23,10 @@ use crate::inspect::waits::{self, Wait};
 use crate::message::{MessageId, Status};
 use crate::model::moment::Moment;
 use crate::model::target::HoldKind;
-use crate::options::database::DatabaseArgs;
-use crate::resend::records::Resent;
+use crate::repair::resend;
+use crate::repair::resend::records::Resent;
 use crate::store::{Store, StoreError};
-use crate::system::System;
-use crate::{display, inbox, inspect, operator, registry, resend};
+use crate::{display, inbox, inspect, operator, registry};
 
 /// Which messages to list.
 #[derive(Args, Clone, Debug)]

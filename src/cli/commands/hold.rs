@@ -8,15 +8,16 @@ use crate::cli::options::by::By;
 use crate::cli::options::held::What;
 use crate::cli::output::Output;
 use crate::cli::unordered;
-use crate::consumers::Consumer;
+use crate::config::input::values::not_blank;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::system::System;
 use crate::display::text::{exact_name, one_line};
-use crate::input::values::not_blank;
 use crate::model::target::HoldKind;
-use crate::options::database::DatabaseArgs;
-use crate::system::System;
+use crate::registry::consumers;
+use crate::registry::consumers::Consumer;
 use crate::transport::Kind;
 use crate::transport::inbox::members;
-use crate::{consumers, inspect, registry};
+use crate::{inspect, registry};
 
 /// What to hold, and why.
 #[derive(Args, Clone, Debug)]

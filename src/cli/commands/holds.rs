@@ -4,11 +4,11 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::cli::output::Output;
+use crate::config::options::database::DatabaseArgs;
 use crate::display::suggestion::literal;
 use crate::display::text::{self, age, exact_name};
 use crate::operator;
 use crate::operator::hold::Hold;
-use crate::options::database::DatabaseArgs;
 
 /// Rows read at a time.
 const PAGE: u32 = 1_000;

@@ -5,18 +5,18 @@ use serde_json::json;
 
 use super::consumer::without_inbox::warn_of_drift;
 use crate::cli::output::Output;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::options::migrate::MigrateArgs;
+use crate::config::options::usage::BadUsage;
+use crate::config::system::grants::Grants;
+use crate::config::system::installation::{Installation, check_place, fix_drift};
+use crate::config::system::{System, findings, unused_keys};
 use crate::display::sentence::{safe, sentence};
 use crate::inbox::subscription::{self, Subscription};
-use crate::options::database::DatabaseArgs;
-use crate::options::migrate::MigrateArgs;
-use crate::options::usage::BadUsage;
 use crate::registry::services;
 use crate::schema::role_prefix::{self, PrefixOrigin};
 use crate::schema::{RolesError, Script};
 use crate::store::Store;
-use crate::system::grants::Grants;
-use crate::system::installation::{Installation, check_place, fix_drift};
-use crate::system::{System, findings, unused_keys};
 use crate::telemetry::scope;
 use crate::{inbox, schema, without_inbox};
 

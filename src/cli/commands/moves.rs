@@ -8,12 +8,12 @@ use crate::cli::options::aggregates::{Aggregates, reject_rows};
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
 use crate::cli::unordered;
+use crate::config::input::name::Name;
+use crate::config::input::values::{Span, not_blank};
+use crate::config::options::database::{DatabaseArgs, NewShardArgs};
 use crate::display::text::{exact_name, one_line};
-use crate::input::name::Name;
-use crate::input::values::{Span, not_blank};
 use crate::operator;
 use crate::operator::moves::{Allowed, Move, Obstacle, Outcome, Phase};
-use crate::options::database::{DatabaseArgs, NewShardArgs};
 use crate::store::Store;
 
 /// Obstacles in the text; JSON has all.

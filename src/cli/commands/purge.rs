@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use crate::cli::output::Output;
 use crate::cli::progress;
+use crate::config::input::values::Span;
+use crate::config::options::database::DatabaseArgs;
 use crate::dispatcher;
 use crate::display::text::{messages, one_line};
-use crate::input::values::Span;
 use crate::inspect::behind::{self, Kept};
-use crate::options::database::DatabaseArgs;
 
 /// What to delete.
 #[derive(Args, Debug)]

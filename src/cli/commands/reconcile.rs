@@ -9,18 +9,18 @@ use self::repair::RepairArgs;
 use crate::cli::failure::NoVerdict;
 use crate::cli::output::Output;
 use crate::cli::system::{conclude, exit_code};
+use crate::config::input::name::Name;
+use crate::config::input::time::moment;
+use crate::config::input::values::{Span, SpanOrOff, bare, name, not_blank, unquoted};
+use crate::config::options::database::ConsumerDatabaseArgs;
+use crate::config::options::usage::BadUsage;
+use crate::config::system::{Link, System, reconciling};
 use crate::display::text::messages;
-use crate::input::name::Name;
-use crate::input::time::moment;
-use crate::input::values::{Span, SpanOrOff, bare, name, not_blank, unquoted};
 use crate::model::listen::Listen;
 use crate::model::moment::Moment;
-use crate::options::database::ConsumerDatabaseArgs;
-use crate::options::usage::BadUsage;
-use crate::reconcile::Scope;
-use crate::reconcile::progress::SHORT_INTERVAL;
+use crate::repair::reconcile::Scope;
+use crate::repair::reconcile::progress::SHORT_INTERVAL;
 use crate::runtime::host::Host;
-use crate::system::{Link, System, reconciling};
 
 mod job;
 #[cfg(feature = "console")]

@@ -5,10 +5,10 @@ use serde::Serialize;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
+use crate::config::input::values::not_blank;
+use crate::config::options::database::DatabaseArgs;
 use crate::display::text::messages;
-use crate::input::values::not_blank;
 use crate::operator::recover::{Recovered, Untried};
-use crate::options::database::DatabaseArgs;
 use crate::{inspect, operator};
 
 /// Details for the audit log.

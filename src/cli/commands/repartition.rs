@@ -6,9 +6,9 @@ use serde_json::json;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
-use crate::input::values::not_blank;
-use crate::options::database::DatabaseArgs;
-use crate::options::kafka::topic;
+use crate::config::input::values::not_blank;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::options::kafka::topic;
 use crate::transport::KAFKA_PREFIX;
 use crate::transport::kafka::layout;
 

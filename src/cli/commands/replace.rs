@@ -8,12 +8,12 @@ use crate::cli::options::by::By;
 use crate::cli::options::target::{Consent, FILTERS, Target, Wait};
 use crate::cli::output::Output;
 use crate::cli::resolve;
-use crate::input::payload::{read_headers, read_payload};
-use crate::input::values::{name, not_blank};
+use crate::config::input::payload::{read_headers, read_payload};
+use crate::config::input::values::{name, not_blank};
+use crate::config::options::database::DatabaseArgs;
 use crate::operator::replacement::NewFields;
 use crate::operator::resolution::NewContents;
 use crate::operator::{Action, CallDecision};
-use crate::options::database::DatabaseArgs;
 use crate::registry;
 
 /// Which dead messages to send with which changes.

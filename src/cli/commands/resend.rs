@@ -10,15 +10,15 @@ use self::report::ReportFile;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::resolve::confirm;
+use crate::config::input::values::Rate;
+use crate::config::options::transports::TransportArgs;
+use crate::config::options::usage::BadUsage;
+use crate::config::system::{Part, System};
 use crate::display::resend::{self, ResendPlan};
 use crate::display::text::messages;
-use crate::input::values::Rate;
-use crate::options::transports::TransportArgs;
-use crate::options::usage::BadUsage;
-use crate::resend::{Draft, Purpose, Selection};
+use crate::repair::resend::{Draft, Purpose, Selection};
 use crate::runtime::addresses;
 use crate::store::Store;
-use crate::system::{Part, System};
 use crate::transport::client::Clients;
 use crate::transport::routing::Routing;
 use crate::{display, schema};
@@ -72,11 +72,11 @@ async fn resend(args: ResendArgs, part: &Part, of_file: Option<TransportArgs>, o
             start(&store, Purpose::Again { repeat }, Input::Selection(selection), common, None, output).await
         }
         Command::List => {
-            let resends = crate::resend::resends(&store).await?;
+            let resends = crate::repair::resend::resends(&store).await?;
             output.write(&json!({ "resends": resends }), || resend::list(&resends))
         }
         Command::Resume { id, rate, transports } => {
-            let resend = crate::resend::unfinished(&store, id).await?;
+            let resend = crate::repair::resend::unfinished(&store, id).await?;
             let recipient = match resend.queue_url.zip(resend.source) {
                 Some((queue_url, source)) => {
                     Some(connect(&queue_url, part, &of_file.unwrap_or(*transports), &store, &source).await?)
@@ -86,7 +86,7 @@ async fn resend(args: ResendArgs, part: &Part, of_file: Option<TransportArgs>, o
             run::execute(&store, id, rate.map(Rate::per_second), recipient, None, output).await
         }
         Command::Cancel { id, reason, by } => {
-            let resend = crate::resend::cancel(&store, id, &by.name(), &reason).await?;
+            let resend = crate::repair::resend::cancel(&store, id, &by.name(), &reason).await?;
             output.write(&resend, || display::resend::summary(&resend))
         }
     }

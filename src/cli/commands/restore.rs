@@ -16,14 +16,14 @@ use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::resolve::confirm;
 use crate::cli::signals::stop_token;
+use crate::config::input::time::time;
+use crate::config::input::values::{Rate, name, not_blank};
+use crate::config::options::usage::BadUsage;
+use crate::config::system::{Link, System};
 use crate::display::suggestion::completed;
 use crate::display::text::messages;
 use crate::inbox::subscription::Subscription;
-use crate::input::time::time;
-use crate::input::values::{Rate, name, not_blank};
-use crate::options::usage::BadUsage;
-use crate::restore::{Mandate, Overrides, Report, Request, Restore, RestoreError};
-use crate::system::{Link, System};
+use crate::repair::restore::{Mandate, Overrides, Report, Request, Restore, RestoreError};
 
 pub(super) mod text;
 

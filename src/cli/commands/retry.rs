@@ -8,10 +8,10 @@ use crate::cli::options::by::By;
 use crate::cli::options::target::{Consent, FILTERS, Target, Wait};
 use crate::cli::output::Output;
 use crate::cli::resolve;
-use crate::input::payload::read_result;
-use crate::input::values::not_blank;
+use crate::config::input::payload::read_result;
+use crate::config::input::values::not_blank;
+use crate::config::options::database::DatabaseArgs;
 use crate::operator::{Action, CallDecision};
-use crate::options::database::DatabaseArgs;
 
 /// Which dead or failing messages to send again.
 #[derive(Args, Debug)]

@@ -11,6 +11,7 @@ use tracing::info;
 
 use crate::cli::output::Output;
 use crate::cli::signals;
+use crate::config::options::run::Job;
 use crate::dispatcher::Summary;
 use crate::display::consumers::lag;
 use crate::display::text::messages;
@@ -19,9 +20,8 @@ use crate::inspect;
 use crate::inspect::behind::Behind;
 use crate::inspect::stats::Left;
 use crate::model::listen::Listen;
-use crate::monitor::Monitor;
-use crate::options::run::Job;
 use crate::runtime::checks::problems;
+use crate::runtime::monitor::Monitor;
 use crate::runtime::part::{Part, Totals};
 use crate::runtime::setup::{DeliveryTarget, Inflow, Setup, To};
 use crate::runtime::start::{self, Waiting};

@@ -16,14 +16,14 @@ use crate::cli::failure;
 use crate::cli::output::Output;
 use crate::cli::signals;
 use crate::cli::system::conclude;
+use crate::config::options::run::Job;
+use crate::config::system::findings::{self, ensure_nothing_is_discarded};
+use crate::config::system::{Part, System, reconciling, unused_keys};
 use crate::model::listen::Listen;
-use crate::monitor::Monitor;
-use crate::options::run::Job;
 use crate::runtime::checks::{StartupCause, problems};
 use crate::runtime::host::Host;
+use crate::runtime::monitor::Monitor;
 use crate::runtime::start::StartupFailed;
-use crate::system::findings::{self, ensure_nothing_is_discarded};
-use crate::system::{Part, System, reconciling, unused_keys};
 use crate::telemetry::{metrics, scope};
 
 const RESTART_DELAY: Duration = Duration::from_secs(5);

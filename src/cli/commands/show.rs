@@ -9,13 +9,15 @@ use serde_json::value::RawValue;
 
 use crate::cli::options::connect::Connect;
 use crate::cli::output::Output;
+use crate::config::input::message_ref::MessageRef;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::system::{Part, System};
 use crate::display::inbox::identity;
 use crate::display::suggestion::completed;
 use crate::display::text::{self, one_line};
 use crate::display::waits::{WaitRemedies, WaitWithCommands};
 use crate::inbox::Receipt;
 use crate::inbox::external::{self, Repeat};
-use crate::input::message_ref::MessageRef;
 use crate::inspect::audit::{Answered, AuditFilter};
 use crate::inspect::behind::OwedMessages;
 use crate::inspect::calls::{self, CallState};
@@ -25,11 +27,10 @@ use crate::message::MessageId;
 use crate::model::gate_kind::Guidance;
 use crate::operator::resolution::{AnswerError, Replaced};
 use crate::operator::unskip;
-use crate::options::database::DatabaseArgs;
-use crate::resend::records::Resent;
+use crate::repair::resend;
+use crate::repair::resend::records::Resent;
 use crate::store::{Store, StoreError};
-use crate::system::{Part, System};
-use crate::{display, inbox, inspect, operator, resend};
+use crate::{display, inbox, inspect, operator};
 
 mod links;
 

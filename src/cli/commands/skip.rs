@@ -6,9 +6,9 @@ use crate::cli::options::by::By;
 use crate::cli::options::target::Target;
 use crate::cli::output::Output;
 use crate::cli::resolve;
-use crate::input::values::not_blank;
+use crate::config::input::values::not_blank;
+use crate::config::options::database::DatabaseArgs;
 use crate::operator::Action;
-use crate::options::database::DatabaseArgs;
 
 /// Which messages are never sent.
 #[derive(Args, Debug)]

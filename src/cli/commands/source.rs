@@ -9,8 +9,8 @@ use tracing::info;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
-use crate::input::values::{Span, name, not_blank};
-use crate::options::database::DatabaseArgs;
+use crate::config::input::values::{Span, name, not_blank};
+use crate::config::options::database::DatabaseArgs;
 use crate::schema::source::NewSource;
 use crate::schema::{self, SchemaError};
 use crate::transport::webhook::source_warning;

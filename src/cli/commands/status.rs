@@ -7,6 +7,8 @@ use serde::Serialize;
 
 use super::blocked::{self, CauseCount};
 use crate::cli::output::Output;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::system::System;
 use crate::display::sentence::safe;
 use crate::display::text::{self, age, exact_name, one_line};
 use crate::display::waits::{WaitRemedies, WaitWithCommands};
@@ -21,12 +23,11 @@ use crate::inspect::stats::{Failing, Stats};
 use crate::model::bottleneck::{Bottleneck, HandlerLoad};
 use crate::model::check::Check;
 use crate::model::target::HoldKind;
-use crate::options::database::DatabaseArgs;
 use crate::registry::lease::{RouteConflict, RouteLease};
 use crate::registry::{InTrouble, WaitsForRoute};
-use crate::resend::records::Resend;
-use crate::system::System;
-use crate::{display, inbox, inspect, registry, resend, without_inbox};
+use crate::repair::resend;
+use crate::repair::resend::records::Resend;
+use crate::{display, inbox, inspect, registry, without_inbox};
 
 #[derive(Serialize)]
 struct Document<'a> {

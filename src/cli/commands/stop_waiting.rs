@@ -7,13 +7,13 @@ use serde::Serialize;
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
 use crate::cli::resolve::confirm;
+use crate::config::input::name::Name;
+use crate::config::input::values::not_blank;
+use crate::config::options::database::DatabaseArgs;
 use crate::display::gates::aggregates;
 use crate::display::text::one_line;
 use crate::inbox;
-use crate::input::name::Name;
-use crate::input::values::not_blank;
 use crate::operator::stop_waiting::{Awaited, CONSEQUENCE, EARLIER_LOSSES, Stopped, awaited, stop_waiting};
-use crate::options::database::DatabaseArgs;
 use crate::store::Store;
 
 /// Maximum aggregates of each list in text output; JSON has them all.

@@ -6,10 +6,10 @@ use serde_json::json;
 use crate::cli::options::by::By;
 use crate::cli::options::held::What;
 use crate::cli::output::Output;
+use crate::config::input::values::not_blank;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::system::System;
 use crate::display::text::exact_name;
-use crate::input::values::not_blank;
-use crate::options::database::DatabaseArgs;
-use crate::system::System;
 
 /// What to release.
 #[derive(Args, Clone, Debug)]

@@ -8,13 +8,13 @@ use crate::cli::options::by::By;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::resolve::{confirm, listed};
+use crate::config::input::message_ref::MessageRef;
+use crate::config::input::values::{name, not_blank};
+use crate::config::options::database::DatabaseArgs;
 use crate::display::text::{exact_name, messages};
 use crate::inbox::{self, external};
-use crate::input::message_ref::MessageRef;
-use crate::input::values::{name, not_blank};
 use crate::message::MessageId;
 use crate::operator::unskip::{Appended, Refusal, refusal, unskip};
-use crate::options::database::DatabaseArgs;
 use crate::store::Store;
 
 /// Which of a provider's skipped events to apply after all.

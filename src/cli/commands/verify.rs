@@ -5,11 +5,11 @@ use serde::Serialize;
 
 use crate::cli::output::Output;
 use crate::cli::progress;
+use crate::config::input::values::Span;
+use crate::config::options::database::DatabaseArgs;
 use crate::display::text::{self, messages, one_line};
 use crate::inbox::effects::Contradictions;
-use crate::input::values::Span;
 use crate::inspect::verify::{Finding, FoundOfAKind, QueueChanges, Verification};
-use crate::options::database::DatabaseArgs;
 use crate::{display, inbox, inspect};
 
 /// How to check.

@@ -10,11 +10,11 @@ use clap::{ArgGroup, Args};
 use tracing::warn;
 
 use self::file::{MAX_BYTES, aggregate_id};
+use crate::config::input::name::Name;
+use crate::config::options::usage::BadUsage;
 use crate::display::text::{one_line, shortened};
-use crate::input::name::Name;
 use crate::operator;
 use crate::operator::moves::MAX_AGGREGATES;
-use crate::options::usage::BadUsage;
 use crate::store::Store;
 
 mod file;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::input::values::name;
+use crate::config::input::values::name;
 
 /// For the audit log.
 #[derive(Args, Clone, Debug, Default)]

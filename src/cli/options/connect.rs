@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use url::Url;
 
 use super::named;
-use crate::options::database::DatabaseArgs;
+use crate::config::options::database::DatabaseArgs;
 use crate::store::Login;
 use crate::transport::Kind;
 

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use crate::consumers::Consumer;
-use crate::consumers::changes::ALL_TYPES;
-use crate::input::values::unquoted;
-use crate::options::usage::BadUsage;
-use crate::system::{Part, System};
+use crate::config::input::values::unquoted;
+use crate::config::options::usage::BadUsage;
+use crate::config::system::{Part, System};
+use crate::registry::consumers::Consumer;
+use crate::registry::consumers::changes::ALL_TYPES;
 use crate::transport::Kind;
 use crate::transport::inbox::{InboxName, is_database_name, members};
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use clap::Args;
 
 use crate::cli::unordered;
+use crate::config::input::name::Name;
+use crate::config::input::values::{Span, bare, name};
 use crate::display::text::{one_line, shortened};
-use crate::input::name::Name;
-use crate::input::values::{Span, bare, name};
 use crate::inspect;
 use crate::inspect::blocked::{self, Blocked, HeadState};
 use crate::inspect::gates::{GateFilter, GateOrder};

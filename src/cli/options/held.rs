@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use clap::{ArgGroup, Args};
 
+use crate::config::input::name::Name;
+use crate::config::options::usage::BadUsage;
+use crate::config::system::{Part, System};
 use crate::inbox::handler;
-use crate::input::name::Name;
 use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
-use crate::options::usage::BadUsage;
 use crate::store::Store;
-use crate::system::{Part, System};
 use crate::transport::Kind;
 use crate::transport::inbox::members;
 

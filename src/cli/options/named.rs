@@ -1,6 +1,6 @@
 //! `NAME[,KEY=VALUE]...`, by which an option names another database.
 
-use crate::input::values::bare;
+use crate::config::input::values::bare;
 
 /// Returns the name, and each of the `keys` that is given, with its value.
 pub(super) fn split<'t>(text: &'t str, keys: &[&'static str]) -> (&'t str, Result<Settings<'t>, String>) {

@@ -5,9 +5,9 @@ use std::fmt;
 use clap::ValueEnum;
 use serde::{Serialize, Serializer};
 
+use crate::config::options::usage::BadUsage;
 use crate::inspect::gates::{GateOrder, MOST_COUNTED};
 use crate::message::MessageId;
-use crate::options::usage::BadUsage;
 
 /// Which heads come first.
 // a comment on a variant would give the help the long form

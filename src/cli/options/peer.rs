@@ -4,12 +4,12 @@ use anyhow::Context as _;
 use chrono::{DateTime, Utc};
 
 use super::named;
-use crate::input::time::moment;
+use crate::config::input::time::moment;
+use crate::config::options::database::DatabaseArgs;
 use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
-use crate::options::database::DatabaseArgs;
-use crate::reconcile::FileLink;
-use crate::restore::{Filter, Peer};
+use crate::repair::reconcile::FileLink;
+use crate::repair::restore::{Filter, Peer};
 use crate::transport::inbox::is_database_name;
 
 const KEYS: [&str; 8] =

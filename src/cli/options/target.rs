@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 
 use super::filter::FilterArgs;
-use crate::input::message_ref::MessageRef;
-use crate::input::values::{Rate, Span};
+use crate::config::input::message_ref::MessageRef;
+use crate::config::input::values::{Rate, Span};
 use crate::operator::{Action, CallDecision, OperatorError, OverridableGate};
 
 /// One message, or filters.

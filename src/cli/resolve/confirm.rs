@@ -4,7 +4,7 @@ use std::io::{self, BufRead, IsTerminal as _, Write};
 
 use anyhow::bail;
 
-use crate::options::usage::BadUsage;
+use crate::config::options::usage::BadUsage;
 
 /// Succeeds if the operator types the count. `verb` is the action's past participle.
 pub(crate) fn confirm(question: &str, count: usize, verb: &str) -> anyhow::Result<()> {

@@ -8,9 +8,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::config::input::values::Rate;
 use crate::console::command::Command;
 use crate::console::connection::Live;
-use crate::input::values::Rate;
 use crate::message::MessageId;
 
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_mins(15);

@@ -9,9 +9,9 @@ use super::job::{Job, Request};
 use crate::console::declared::RepairPlanner;
 use crate::display::sentence::{safe, sentence};
 use crate::display::text::messages;
-use crate::resend::Wait;
-use crate::resend::records::Resend;
-use crate::restore::{Mandate, Repair, RepairReport, RepairedRoute};
+use crate::repair::resend::Wait;
+use crate::repair::resend::records::Resend;
+use crate::repair::restore::{Mandate, Repair, RepairReport, RepairedRoute};
 
 pub(crate) async fn run(job: Arc<Job>, planner: RepairPlanner) -> Result<(), String> {
     let result = async {

@@ -7,8 +7,8 @@ use anyhow::{Context as _, ensure};
 use super::job::{Job, Request};
 use crate::display::resend::{ResendPlan, next_steps};
 use crate::display::sentence::{safe, sentence};
-use crate::resend::records::Resend;
-use crate::resend::{self, Draft, Purpose, Report, Run, Selection, Wait};
+use crate::repair::resend::records::Resend;
+use crate::repair::resend::{self, Draft, Purpose, Report, Run, Selection, Wait};
 use crate::transport::Transports;
 
 /// Sends the originals to `feed`, or else makes copies.

@@ -29,7 +29,7 @@ use crate::inspect::waits::{self, Wait};
 use crate::message::{MessageId, Status};
 use crate::model::target::HoldKind;
 use crate::operator::hold::Hold;
-use crate::resend::records::Resent;
+use crate::repair::resend::records::Resent;
 use crate::{display, inbox, inspect};
 
 const PAGE_SIZE: u32 = 50;
@@ -75,7 +75,7 @@ pub(crate) async fn show(
     let records = Records {
         receipts: inbox::receipts(&live.store, &ids).await?,
         owed,
-        resent: crate::resend::resent(&live.store, &ids).await?,
+        resent: crate::repair::resend::resent(&live.store, &ids).await?,
         inboxes,
         chain,
         wait: waits::of_aggregate(&live.store, &id).await?,

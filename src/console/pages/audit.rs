@@ -13,6 +13,8 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use tokio::time::timeout;
 
+use crate::config::input::message_ref::MessageRef;
+use crate::config::input::name::Name;
 use crate::console::app::App;
 use crate::console::connection::Live;
 use crate::console::extract::Params;
@@ -23,8 +25,6 @@ use crate::console::ui::link::{self, href, pager};
 use crate::console::ui::text::{name, prose, quote, time};
 use crate::display::consumers::change;
 use crate::display::sentence::sentence;
-use crate::input::message_ref::MessageRef;
-use crate::input::name::Name;
 use crate::inspect;
 use crate::inspect::audit::{Answered, AuditFilter};
 use crate::message::MessageId;

@@ -10,6 +10,7 @@ use serde::Deserialize;
 
 use super::actions;
 use super::filter::Filter;
+use crate::config::input::values::Rate;
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
@@ -20,7 +21,6 @@ use crate::console::jobs::bulk::{self, BulkSelection, Resolution};
 use crate::console::ui::form::{buttons, input, needs_operator, out_of_order, reason};
 use crate::console::ui::text::{counted, number, prose};
 use crate::display;
-use crate::input::values::Rate;
 use crate::inspect::blocked::Group;
 use crate::inspect::gate_kinds::KindCount;
 use crate::model::gate_kind::{GateKind, Guidance};

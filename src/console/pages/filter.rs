@@ -3,11 +3,11 @@
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use crate::config::input::values::Span;
 use crate::console::extract::optional;
 use crate::console::failure::Failure;
 use crate::console::ui::form::input;
 use crate::console::ui::link::{self, href};
-use crate::input::values::Span;
 use crate::inspect::gates::GateFilter;
 
 /// A mistyped parameter is rejected, since ignoring it would widen a bulk action.

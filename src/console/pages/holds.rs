@@ -10,6 +10,7 @@ use chrono::DateTime;
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use crate::config::input::name::Name;
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
@@ -20,7 +21,6 @@ use crate::console::ui::form::{buttons, input, reason};
 use crate::console::ui::layout::{Page, Tone, empty, notice, table, tabs};
 use crate::console::ui::link::{self, aggregate_href, href, pager};
 use crate::console::ui::text::{name, number, prose, quote, time};
-use crate::input::name::Name;
 use crate::model::target::HoldKind;
 use crate::operator;
 use crate::operator::hold::{Hold, HoldError};

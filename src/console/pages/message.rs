@@ -23,7 +23,6 @@ use crate::console::ui::link::{self, cause_href, href};
 use crate::console::ui::state::{dropped, state_or_owed};
 use crate::console::ui::text::{name, number, quote, time};
 use crate::console::ui::waits::wait_notice;
-use crate::consumers::Consumer;
 use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
 use crate::inspect::audit::AuditFilter;
@@ -34,6 +33,7 @@ use crate::inspect::show::{self, Row};
 use crate::message::{MessageId, Status};
 use crate::operator::resolution::AnswerError;
 use crate::operator::{self, OperatorError, Viewed};
+use crate::registry::consumers::Consumer;
 use crate::{display, inbox, inspect, registry};
 
 const MAX_ENTRIES: u32 = 20;

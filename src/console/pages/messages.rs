@@ -9,6 +9,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::resend;
+use crate::config::input::time::moment;
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::connection::Live;
@@ -20,7 +21,6 @@ use crate::console::ui::link::{self, href, message_href, pager};
 use crate::console::ui::state::{owed_to, remark, state_or_owed};
 use crate::console::ui::text::{name, number, time};
 use crate::inbox;
-use crate::input::time::moment;
 use crate::inspect::behind::OwedMessages;
 use crate::inspect::list::{self, Filter, Listed, Position, Shelf};
 

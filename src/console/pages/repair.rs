@@ -10,6 +10,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::actions;
+use crate::config::input::values::Rate;
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
@@ -21,7 +22,6 @@ use crate::console::jobs::{Request, repair};
 use crate::console::ui::form::{buttons, needs_operator, read_only, reason};
 use crate::console::ui::layout::Page;
 use crate::console::ui::link::{self, href, repair_href};
-use crate::input::values::Rate;
 
 /// The default of the command, which can also choose another.
 const RATE: &str = "500/s";

@@ -9,6 +9,8 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{actions, repair};
+use crate::config::input::time::moment;
+use crate::config::input::values::Rate;
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
@@ -18,9 +20,7 @@ use crate::console::failure::Failure;
 use crate::console::jobs::{Request, resend};
 use crate::console::ui::form::{buttons, input, reason};
 use crate::console::ui::link::{aggregate_href, href};
-use crate::input::time::moment;
-use crate::input::values::Rate;
-use crate::resend::Selection;
+use crate::repair::resend::Selection;
 
 /// The default of the command, which can also choose another.
 const RATE: &str = "100/s";

@@ -10,6 +10,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::actions;
+use crate::config::input::values::Rate;
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
@@ -23,7 +24,6 @@ use crate::console::ui::layout::{Tone, notice};
 use crate::console::ui::link::{href, message_href, stop_waiting_href};
 use crate::console::ui::text::prose;
 use crate::inbox::effects::Effect;
-use crate::input::values::Rate;
 use crate::inspect;
 use crate::inspect::blocked::Blocked;
 use crate::inspect::show::Row;

@@ -22,7 +22,7 @@ use crate::inspect::behind::OwedMessages;
 use crate::inspect::show::Row;
 use crate::inspect::waits::{self, Wait};
 use crate::message::{MessageId, Status};
-use crate::resend;
+use crate::repair::resend;
 use crate::store::StoreError;
 
 /// What one inbox has of some messages.

@@ -11,10 +11,10 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use super::request::Extension;
+use crate::config::dispatcher::DispatcherConfig;
 use crate::dispatcher::lane::Lane;
 use crate::dispatcher::lane::feed::Feed;
 use crate::message::MessageId;
-use crate::model::config::DispatcherConfig;
 use crate::model::server::ServerStart;
 
 /// A lane is filled for this long, and again when half of that is left. With a slower destination,

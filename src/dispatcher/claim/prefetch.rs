@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::config::dispatcher::DispatcherConfig;
 use crate::dispatcher::destination::policy::{Prefetch, TypeSet};
 use crate::dispatcher::destination::retries::{EventTypes, RetryBudget};
 use crate::dispatcher::destination::{DestinationDemand, DestinationState};
 use crate::dispatcher::lane::{Lane, LaneCount};
 use crate::message::Message;
-use crate::model::config::DispatcherConfig;
 
 /// Work for this long is claimed ahead. Half of it covers a batch, and the time to finalize and claim.
 const MAX_PREFETCH: Duration = Duration::from_millis(500);

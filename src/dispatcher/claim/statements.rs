@@ -24,10 +24,10 @@ use super::request::{Claim, ClaimRequest, Extension, Window};
 use crate::dispatcher::destination::policy::TypeSet;
 use crate::dispatcher::destination::retries::EventTypes;
 use crate::dispatcher::lag::{Lag, LagSighting};
-use crate::link::Linker;
 use crate::message::{Message, MessageId};
 use crate::model::outcome::MAX_CRASHES;
 use crate::model::server::ServerStart;
+use crate::publisher::link::Linker;
 use crate::store::bounds::Bounds;
 use crate::store::{Position, Session, StoreError, failed, statement};
 

@@ -20,11 +20,11 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::prefetch::{ClaimBudget, PrefetchLimiter};
+use crate::config::dispatcher::DispatcherConfig;
 use crate::dispatcher::destination::policy::TypeSet;
 use crate::dispatcher::destination::{DestinationState, Destinations};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
-use crate::model::config::DispatcherConfig;
 
 /// A type's capacity, in multiples of its limit: its calls, the lanes that wait, and unwritten results.
 const ROWS_PER_SLOT: usize = 3;

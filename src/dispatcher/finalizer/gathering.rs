@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::statements::Settlement;
+use crate::config::dispatcher::DispatcherConfig;
 use crate::dispatcher::capacity::WriteUrgency;
-use crate::model::config::DispatcherConfig;
 use crate::model::outcome::Verdict;
 
 /// How long a result from the middle of a lane waits for a fuller batch.

@@ -26,10 +26,10 @@ use tokio::sync::{Mutex, RwLock, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::config::dispatcher::{DispatcherConfig, FINALIZE_MARGIN};
 use crate::dispatcher::destination::DestinationState;
 use crate::dispatcher::shared::SharedState;
 use crate::message::{Message, MessageId};
-use crate::model::config::{DispatcherConfig, FINALIZE_MARGIN};
 use crate::model::outcome::{MAX_CRASHES, Outcome};
 use crate::model::publish_error::Origin;
 use crate::store::{Store, StoreError, failed};

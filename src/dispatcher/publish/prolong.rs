@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
+use crate::config::dispatcher::FINALIZE_MARGIN;
 use crate::message::Message;
-use crate::model::config::FINALIZE_MARGIN;
 use crate::store::{Store, failed};
 
 /// Returns whether the message's lease lasts for a request of `duration` that starts now. `start_by` is the last

@@ -7,16 +7,17 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::route_lease::InboxRoutes;
 use super::{DATABASE_BACKOFF, Task};
-use crate::consumers::catch_up::{CatchUp, Paid, PayError, Payer, Step};
-use crate::consumers::debts::ConsumerId;
-use crate::consumers::standing::{self, ConsumerStanding};
+use crate::config::dispatcher::DispatcherConfig;
 use crate::dispatcher::fan_out::slow;
 use crate::dispatcher::lag::Lag;
 use crate::model::backoff::Backoff;
-use crate::model::config::DispatcherConfig;
+use crate::registry::consumers;
+use crate::registry::consumers::catch_up::{CatchUp, Paid, PayError, Payer, Step};
+use crate::registry::consumers::debts::ConsumerId;
+use crate::registry::consumers::standing::{self, ConsumerStanding};
+use crate::schema;
 use crate::store::{Store, StoreError};
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
-use crate::{consumers, schema};
 
 /// The pause while this inbox needs nothing of this dispatcher.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);

@@ -6,9 +6,9 @@ use tokio::time::{Instant, sleep};
 
 use super::route_lease::InboxRoutes;
 use super::{DATABASE_BACKOFF, Task};
-use crate::consumers::catch_up::{PayError, Payer};
-use crate::consumers::healing::{Healer, Progress};
 use crate::dispatcher::lag::Lag;
+use crate::registry::consumers::catch_up::{PayError, Payer};
+use crate::registry::consumers::healing::{Healer, Progress};
 use crate::store::StoreError;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 

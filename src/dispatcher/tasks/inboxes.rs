@@ -10,10 +10,10 @@ use super::Loops;
 use super::catch_up::CatchingUp;
 use super::healing::Healing;
 use super::route_lease::InboxRoutes;
-use crate::consumers::catch_up::Payer;
-use crate::consumers::healing::Healer;
 use crate::dispatcher::fan_out::FanOut;
 use crate::dispatcher::shared::SharedState;
+use crate::registry::consumers::catch_up::Payer;
+use crate::registry::consumers::healing::Healer;
 
 pub(in crate::dispatcher) struct InboxTasks<'d> {
     pub(in crate::dispatcher) shared: &'d SharedState,

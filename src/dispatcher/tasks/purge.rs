@@ -7,10 +7,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Task;
+use crate::inbox;
+use crate::repair::resend;
 use crate::store::{Position, Store, StoreError, failed};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
-use crate::{inbox, resend};
 
 /// Rows per step.
 const STEP: u32 = 1_000;

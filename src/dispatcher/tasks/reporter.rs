@@ -8,9 +8,9 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Task;
+use crate::config::dispatcher::DispatcherConfig;
 use crate::dispatcher::claim::request::QueueOf;
 use crate::dispatcher::destination::outages::{Name, Outage, Outages, REPORT_INTERVAL};
-use crate::model::config::DispatcherConfig;
 use crate::model::outcome::{MAX_OUTAGE_WAIT, clean};
 use crate::model::target::HoldKind;
 use crate::registry::{self, FoundTrouble};

@@ -28,10 +28,10 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{DATABASE_BACKOFF, Task};
+use crate::config::dispatcher::DispatcherConfig;
 use crate::dispatcher::application::Application;
 use crate::dispatcher::destination::Destinations;
 use crate::dispatcher::wakeup::{WakeReason, Wakeup};
-use crate::model::config::DispatcherConfig;
 use crate::publisher::Destination;
 use crate::registry;
 use crate::registry::agreement::{self, Agreement};

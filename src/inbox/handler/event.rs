@@ -1,8 +1,8 @@
 //! A message as an untyped function gets it.
 
 use super::error::HandlerError;
-use crate::binary::{self, BINARY_HEADER};
 use crate::message::Message;
+use crate::message::binary::{self, BINARY_HEADER};
 use crate::model::cause::Cause;
 use crate::model::unordered;
 use chrono::{DateTime, Utc};

@@ -262,28 +262,34 @@ fn handlers() -> Vec<Probe> {
 /// What a dispatcher and a restore both need for an inbox that is behind.
 fn debts() -> Vec<Probe> {
     vec![
-        run("record debts", query_file!("src/consumers/sql/owe.sql", NO_TEXTS, NO_TEXTS, NO_TEXTS, NO_IDS, "")),
-        explain("list debts", query_file!("src/consumers/sql/list.sql", 0, 0)),
+        run(
+            "record debts",
+            query_file!("src/registry/consumers/sql/owe.sql", NO_TEXTS, NO_TEXTS, NO_TEXTS, NO_IDS, ""),
+        ),
+        explain("list debts", query_file!("src/registry/consumers/sql/list.sql", 0, 0)),
     ]
 }
 
 fn catch_up() -> Vec<Probe> {
     let own = [
-        run("delete debts", query_file!("src/consumers/sql/paid.sql", 0, NO_TEXTS, NO_IDS, EPOCH, "")),
-        run("end a catch-up", query_file!("src/consumers/sql/end.sql", 0)),
-        run("record an inbox's source", query_file!("src/consumers/sql/identify.sql", "", "")),
-        run("record an inbox's trouble", query_file!("src/consumers/sql/trouble.sql", 0, "")),
-        run("take a turn", query_file!("src/consumers/sql/turn.sql", 0, "", 0.0)),
-        run("end a turn", query_file!("src/consumers/sql/turn_end.sql", 0, "")),
-        run("note a watermark", query_file!("src/consumers/sql/heal_watermark.sql", 0, "", EPOCH)),
-        run("note an inbox's answer", query_file!("src/consumers/sql/heal_answer.sql", 0, "", EPOCH)),
-        run("suspend an inbox", query_file!("src/consumers/sql/heal_suspend.sql", 0, "", EPOCH, EPOCH, "")),
-        run("record lost messages", query_file!("src/consumers/sql/heal_owe.sql", 0, "", EPOCH, EPOCH, NO_IDS)),
-        run("let an inbox wait", query_file!("src/consumers/sql/heal_wait.sql", 0, "", EPOCH, EPOCH, "")),
+        run("delete debts", query_file!("src/registry/consumers/sql/paid.sql", 0, NO_TEXTS, NO_IDS, EPOCH, "")),
+        run("end a catch-up", query_file!("src/registry/consumers/sql/end.sql", 0)),
+        run("record an inbox's source", query_file!("src/registry/consumers/sql/identify.sql", "", "")),
+        run("record an inbox's trouble", query_file!("src/registry/consumers/sql/trouble.sql", 0, "")),
+        run("take a turn", query_file!("src/registry/consumers/sql/turn.sql", 0, "", 0.0)),
+        run("end a turn", query_file!("src/registry/consumers/sql/turn_end.sql", 0, "")),
+        run("note a watermark", query_file!("src/registry/consumers/sql/heal_watermark.sql", 0, "", EPOCH)),
+        run("note an inbox's answer", query_file!("src/registry/consumers/sql/heal_answer.sql", 0, "", EPOCH)),
+        run("suspend an inbox", query_file!("src/registry/consumers/sql/heal_suspend.sql", 0, "", EPOCH, EPOCH, "")),
+        run(
+            "record lost messages",
+            query_file!("src/registry/consumers/sql/heal_owe.sql", 0, "", EPOCH, EPOCH, NO_IDS),
+        ),
+        run("let an inbox wait", query_file!("src/registry/consumers/sql/heal_wait.sql", 0, "", EPOCH, EPOCH, "")),
         run(
             "accept a server",
             query_file!(
-                "src/consumers/sql/heal_accept.sql",
+                "src/registry/consumers/sql/heal_accept.sql",
                 0,
                 "",
                 EPOCH,
@@ -301,15 +307,15 @@ fn catch_up() -> Vec<Probe> {
 
 fn consumers() -> Vec<Probe> {
     let own = [
-        explain("add a consumer", query_file!("src/consumers/sql/add.sql", "", NO_TEXTS, EPOCH, 0.0, "", "")),
-        explain("remove a consumer", query_file!("src/consumers/sql/remove.sql", "", NO_TEXTS, "", "")),
-        run("delete a removed consumer's debts", query_file!("src/consumers/sql/orphans.sql", 0)),
+        explain("add a consumer", query_file!("src/registry/consumers/sql/add.sql", "", NO_TEXTS, EPOCH, 0.0, "", "")),
+        explain("remove a consumer", query_file!("src/registry/consumers/sql/remove.sql", "", NO_TEXTS, "", "")),
+        run("delete a removed consumer's debts", query_file!("src/registry/consumers/sql/orphans.sql", 0)),
         explain(
             "audit a backfill",
-            query_file!("src/restore/sql/audit_backfill.sql", "", 0, "", "", None::<DateTime<Utc>>),
+            query_file!("src/repair/restore/sql/audit_backfill.sql", "", 0, "", "", None::<DateTime<Utc>>),
         ),
-        explain("audit exclusions", query_file!("src/restore/sql/audit_exclusions.sql", "", 0, "", "")),
-        explain("rename a consumer", query_file!("src/consumers/sql/rename.sql", "", "", "", "")),
+        explain("audit exclusions", query_file!("src/repair/restore/sql/audit_exclusions.sql", "", 0, "", "")),
+        explain("rename a consumer", query_file!("src/registry/consumers/sql/rename.sql", "", "", "", "")),
     ];
     debts().into_iter().chain(own).collect()
 }
@@ -342,20 +348,20 @@ fn moves() -> Vec<Probe> {
 
 fn resend() -> Vec<Probe> {
     vec![
-        run("select for a resend", query_file!("src/resend/sql/candidates.sql", UNUSED_ID, "")),
-        explain("draft a resend", query_file!("src/resend/sql/create.sql", "", "", "", false, 0, "", "")),
-        run("add to a resend", query_file!("src/resend/sql/add.sql", 0, NO_TEXTS, NO_IDS)),
-        run("start a resend", query_file!("src/resend/sql/start.sql", 0, json!({}), EPOCH)),
-        run("lease a resend", query_file!("src/resend/sql/acquire.sql", 0, 0.0, 0)),
-        run("renew a resend", query_file!("src/resend/sql/renew.sql", 0, 0, 0.0)),
-        run("hold for a resend", query_file!("src/resend/sql/hold.sql", NO_TEXTS, 0)),
-        run("copy messages", query_file!("src/resend/sql/copy.sql", 0, UNUSED_ID)),
-        run("record a resend", query_file!("src/resend/sql/record.sql", 0, NO_IDS, NO_TEXTS, NO_IDS)),
-        run("unhold after a resend", query_file!("src/resend/sql/unhold.sql", NO_TEXTS, 0)),
-        run("unpark after a resend", query_file!("src/resend/sql/unpark.sql", NO_TEXTS)),
-        run("finish a resend", query_file!("src/resend/sql/finish.sql", 0)),
-        run("fence a resend", query_file!("src/resend/sql/revoke.sql", 0)),
-        run("cancel a resend", query_file!("src/resend/sql/cancel.sql", 0, "", "")),
+        run("select for a resend", query_file!("src/repair/resend/sql/candidates.sql", UNUSED_ID, "")),
+        explain("draft a resend", query_file!("src/repair/resend/sql/create.sql", "", "", "", false, 0, "", "")),
+        run("add to a resend", query_file!("src/repair/resend/sql/add.sql", 0, NO_TEXTS, NO_IDS)),
+        run("start a resend", query_file!("src/repair/resend/sql/start.sql", 0, json!({}), EPOCH)),
+        run("lease a resend", query_file!("src/repair/resend/sql/acquire.sql", 0, 0.0, 0)),
+        run("renew a resend", query_file!("src/repair/resend/sql/renew.sql", 0, 0, 0.0)),
+        run("hold for a resend", query_file!("src/repair/resend/sql/hold.sql", NO_TEXTS, 0)),
+        run("copy messages", query_file!("src/repair/resend/sql/copy.sql", 0, UNUSED_ID)),
+        run("record a resend", query_file!("src/repair/resend/sql/record.sql", 0, NO_IDS, NO_TEXTS, NO_IDS)),
+        run("unhold after a resend", query_file!("src/repair/resend/sql/unhold.sql", NO_TEXTS, 0)),
+        run("unpark after a resend", query_file!("src/repair/resend/sql/unpark.sql", NO_TEXTS)),
+        run("finish a resend", query_file!("src/repair/resend/sql/finish.sql", 0)),
+        run("fence a resend", query_file!("src/repair/resend/sql/revoke.sql", 0)),
+        run("cancel a resend", query_file!("src/repair/resend/sql/cancel.sql", 0, "", "")),
     ]
 }
 
@@ -364,7 +370,7 @@ fn purge() -> Vec<Probe> {
         run("purge", query_file!("src/dispatcher/sql/purge.sql", 0.0, 0, EPOCH, 0)),
         explain("count purged rows", query_file!("src/dispatcher/sql/purge_count.sql", 0)),
         run("purge records", query_file!("src/inbox/sql/purge.sql", 0.0, 0)),
-        run("purge resends", query_file!("src/resend/sql/purge.sql", 0.0, 0)),
+        run("purge resends", query_file!("src/repair/resend/sql/purge.sql", 0.0, 0)),
     ]
 }
 

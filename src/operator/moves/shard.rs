@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 
 use crate::message::MessageId;
-use crate::resend;
+use crate::repair::resend;
 use crate::store::{Store, StoreError, failed};
 
 /// Where an aggregate stands on one shard.
@@ -120,7 +120,7 @@ pub(crate) async fn release_move_holds(
         let query = sqlx::query_file!("src/operator/sql/move_unhold.sql", aggregates, by, reason, from, may_wait);
         let released = query.execute(store.within(&mut tx)).await?.rows_affected();
         resend::hold_for_resends(store, &mut tx, aggregates, None).await?;
-        sqlx::query_file!("src/resend/sql/unpark.sql", aggregates).execute(store.within(&mut tx)).await?;
+        sqlx::query_file!("src/repair/resend/sql/unpark.sql", aggregates).execute(store.within(&mut tx)).await?;
         sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await?;
         tx.commit().await.map(|()| released)
     };

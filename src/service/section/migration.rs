@@ -9,17 +9,17 @@ use std::fmt::Display;
 use tracing::{info, warn};
 
 use super::Section;
+use crate::config::options::migrate::MigrateArgs;
+use crate::config::system::grants::Grants;
+use crate::config::system::installation::{Installation, check_place, fix_drift};
+use crate::config::system::{Part, findings};
 use crate::display::sentence::safe;
 use crate::inbox::subscription::{self, Subscription};
-use crate::options::migrate::MigrateArgs;
 use crate::schema::{self, Membership, Migrated, RoleStanding, RolesError};
 use crate::service::builder::{Service, is_dev};
 use crate::service::error::{Error, ErrorKind};
 use crate::service::migration::{CONNECTIONS, install_inbox, install_outbox};
 use crate::store::{Store, StoreError, quoted};
-use crate::system::grants::Grants;
-use crate::system::installation::{Installation, check_place, fix_drift};
-use crate::system::{Part, findings};
 
 /// The migration of one outbox or inbox.
 struct PartMigration<'a> {

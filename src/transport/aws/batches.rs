@@ -6,6 +6,7 @@ use futures::future::join_all;
 
 use super::reply::{EntryResult, outcomes};
 use super::size_limit::SizeLimit;
+use crate::message::validation::MAX_BYTES;
 use crate::message::{LINK_HEADER, Message};
 use crate::model::outcome::Outcome;
 use crate::model::publish_error::Origin;
@@ -16,7 +17,6 @@ use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::aws::classify::{Fault, request_fault};
 use crate::transport::aws::failure::Failed;
-use crate::validation::MAX_BYTES;
 
 /// An AWS service with a batch API that returns a result per entry.
 pub(crate) trait Service: Sync {

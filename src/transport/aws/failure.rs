@@ -8,7 +8,7 @@ use aws_sdk_sqs::error::{ProvideErrorMetadata, SdkError};
 use super::classify::{Failure, Fault, request_fault};
 use super::slow_credentials::SlowCredentials;
 use crate::model::outcome::Trouble;
-use crate::proxy::Proxy;
+use crate::transport::proxy::Proxy;
 
 /// How rustls starts its error for a certificate that it rejects.
 const UNTRUSTED: &str = "invalid peer certificate";

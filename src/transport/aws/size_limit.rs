@@ -6,8 +6,8 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 
 use crate::message::Message;
+use crate::message::validation::{MAX_BYTES, preflight};
 use crate::model::outcome::{Outcome, Trouble};
-use crate::validation::{MAX_BYTES, preflight};
 
 /// The maximum message size in bytes, fetched on first use.
 pub(crate) struct SizeLimit<E> {

@@ -10,13 +10,13 @@ use tokio::time::Instant;
 
 use super::watermark;
 use crate::inbox::{UNTRANSLATABLE_CHARACTER, receive};
+use crate::message::validation::preflight::CREATED_AT;
+use crate::message::validation::{AGGREGATE_TYPE, EVENT_TYPE, OUTBOX_ID};
 use crate::message::{MOVED_TO_HEADER, Message};
 use crate::model::server::{ServerFence, ServerKey};
 use crate::publisher::entry::Entry;
 use crate::store::executor::StoreExecutor;
 use crate::store::{Store, StoreError, failed};
-use crate::validation::preflight::CREATED_AT;
-use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, OUTBOX_ID};
 
 pub(super) const UNDEFINED_FUNCTION: &str = "42883";
 pub(super) const INSUFFICIENT_PRIVILEGE: &str = "42501";

@@ -18,11 +18,11 @@ use super::publisher::send;
 use super::record::Record;
 use super::secrets::Secrets;
 use super::settings::{Cluster, Sasl, Subscription, topic_of};
+use crate::message::validation::MAX_BYTES;
 use crate::model::check::{COMPACTION, Check, State};
 use crate::publisher::Routes;
 use crate::store::Store;
 use crate::transport::KAFKA_PREFIX;
-use crate::validation::MAX_BYTES;
 
 const CONNECTION: &str = "Kafka connection";
 const TOPIC: &str = "topic";

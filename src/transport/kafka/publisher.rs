@@ -28,6 +28,7 @@ use super::record::{Record, partition};
 use super::secrets::Secrets;
 use super::settings::{self, Cluster, check_name, topic_of};
 use crate::message::Message;
+use crate::message::validation::preflight;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::rejection::Rejection;
 use crate::publisher::routes::Targets;
@@ -36,7 +37,6 @@ use crate::store::Store;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::Kind;
 use crate::transport::client::Client;
-use crate::validation::preflight;
 
 /// How often a topic in use is compared with its record, and the files are read.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);

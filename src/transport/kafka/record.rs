@@ -19,14 +19,14 @@ use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use super::settings::{Cluster, DEBEZIUM_TOPIC, Subscription};
-use crate::binary::{self, BINARY_HEADER};
 use crate::message::Message;
+use crate::message::binary::{self, BINARY_HEADER};
+use crate::message::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_BYTES, OUTBOX_ID};
 use crate::model::outcome::Outcome;
 use crate::publisher::entry::entry;
 use crate::publisher::rejection::Rejection;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::KAFKA_PREFIX;
-use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_BYTES, OUTBOX_ID};
 
 const SOURCE: &str = "outbox-source";
 const CHECKSUM: &str = "outbox-checksum";

@@ -9,11 +9,11 @@ use tokio::time::{Instant, timeout_at};
 use super::filter::attribute_names;
 use super::subscription::Subscription;
 use crate::message::MessageId;
+use crate::message::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 use crate::publisher::Destination;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::aws::renewing::Renewing;
-use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 
 /// How long filters are cached, and so how long a new one can go unnoticed.
 const TTL: Duration = Duration::from_secs(10);

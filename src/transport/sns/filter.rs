@@ -4,8 +4,8 @@
 
 use serde_json::{Map, Value};
 
-use crate::validation::preflight::CREATED_AT;
-use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, OUTBOX_ID};
+use crate::message::validation::preflight::CREATED_AT;
+use crate::message::validation::{AGGREGATE_TYPE, EVENT_TYPE, OUTBOX_ID};
 
 /// Why no message, or only an unusual one, passes this filter policy on attributes, as the end of a sentence. `None`: nothing speaks
 /// against it.

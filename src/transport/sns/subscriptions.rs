@@ -5,12 +5,12 @@ use futures::future::join_all;
 
 use super::filter::{attribute_names, obstacle};
 use super::subscription::Subscription;
+use crate::message::validation::{AGGREGATE_TYPE, EVENT_TYPE, OUTBOX_ID};
 use crate::model::check::{Check, State};
 use crate::model::outcome::Trouble;
 use crate::transport::aws::classify::{ErrorClass, Failure, cause};
 use crate::transport::aws::failure::Failed;
 use crate::transport::sqs::subscribed;
-use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, OUTBOX_ID};
 
 const SUBSCRIPTIONS: &str = "subscriptions";
 const RAW: &str = "raw delivery";

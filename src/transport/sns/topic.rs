@@ -12,6 +12,7 @@ use aws_sdk_sns::{Client, Config};
 use super::client::endpoint;
 use super::error::SnsError;
 use crate::message::Message;
+use crate::message::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 use crate::model::outcome::Trouble;
 use crate::publisher::Destination;
 use crate::publisher::entry::Entry;
@@ -23,7 +24,6 @@ use crate::transport::aws::renewing::Renewing;
 use crate::transport::aws::reply::EntryResult;
 use crate::transport::aws::size_limit::{SizeLimit, Unusable};
 use crate::transport::aws::{max_bytes, query_timeouts};
-use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 
 #[derive(Clone)]
 pub(super) struct Topics {

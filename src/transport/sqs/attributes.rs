@@ -6,9 +6,9 @@ use aws_sdk_sqs::Client;
 use aws_sdk_sqs::config::Builder;
 use aws_sdk_sqs::types::QueueAttributeName;
 
+use crate::message::validation::MAX_BYTES;
 use crate::transport::aws::failure::Failed;
 use crate::transport::aws::max_bytes;
-use crate::validation::MAX_BYTES;
 
 /// The attributes of a queue, as `GetQueueAttributes` reports them.
 #[derive(Debug)]

@@ -16,11 +16,11 @@ use super::error::SqsError;
 use super::queue::Queues;
 use super::url::{QueueUrl, shown};
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
-use crate::proxy::Proxy;
 use crate::publisher::routes::Routes;
 use crate::transport::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
 use crate::transport::aws::failure::Failed;
 use crate::transport::aws::{AwsConfig, MAX_ENTRIES};
+use crate::transport::proxy::Proxy;
 
 /// Requests a second that a FIFO queue takes for each kind of them, high throughput mode aside. Source: the SQS developer
 /// guide, "Amazon SQS message quotas".

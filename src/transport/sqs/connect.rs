@@ -9,12 +9,12 @@ use super::error::SqsError;
 use super::queue::{Queue, Queues};
 use super::url::{QueueUrl, shown};
 use super::{PublisherState, SqsPublisher};
+use crate::message::validation::preflight::is_source;
 use crate::publisher::Destination;
 use crate::publisher::routes::{Routes, Targets};
 use crate::transport::aws::AwsConfig;
 use crate::transport::aws::batches::Batches;
 use crate::transport::aws::renewing::Renewing;
-use crate::validation::preflight::is_source;
 
 /// Validates the configuration without contacting any destination.
 pub(crate) async fn connect_lazy(

@@ -1,9 +1,9 @@
 //! Configuration and connection errors. Each message includes a remedy.
 
+use crate::message::validation::preflight::MAX_SOURCE_BYTES;
 use crate::model::outcome::Trouble;
 use crate::transport::aws::classify::{ErrorClass, Failure, cause};
 use crate::transport::aws::failure::{Failed, remedy};
-use crate::validation::preflight::MAX_SOURCE_BYTES;
 
 const NETWORK: &str = "check network, region and AWS_ENDPOINT_URL_SQS";
 

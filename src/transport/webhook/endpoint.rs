@@ -7,9 +7,9 @@ use sha2::{Digest as _, Sha256};
 use url::{Host, Url};
 
 use super::WebhookError;
-use crate::proxy::Proxy;
 use crate::publisher::Destination;
 use crate::transport::WEBHOOK_PREFIX;
+use crate::transport::proxy::Proxy;
 
 #[derive(Clone)]
 pub(super) struct Endpoint {

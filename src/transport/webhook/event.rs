@@ -8,7 +8,7 @@ use chrono::SecondsFormat;
 use serde::de::IgnoredAny;
 use serde::{Serialize, Serializer};
 
-use crate::binary::{self, BINARY_HEADER};
+use crate::message::binary::{self, BINARY_HEADER};
 use crate::message::{BODY_HEADER, Message};
 use crate::model::cause::Cause;
 use crate::model::trace::TraceHeaders;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use super::CheckArgs;
 use crate::cli::output::Output;
 use crate::cli::system::{conclude, exit_code};
+use crate::config::system::{System, findings, reconciling};
 use crate::inspect::check::budget::check_budgets;
 use crate::model::check::Check;
-use crate::system::{System, findings, reconciling};
 
 pub(crate) async fn execute(args: CheckArgs, system: &System, output: Output) -> anyhow::Result<()> {
     let parts = system.with_options(args)?;

@@ -12,19 +12,19 @@ use crate::cli::options::by::By;
 use crate::cli::options::consumer::{ConsumerName, Routed};
 use crate::cli::output::Output;
 use crate::cli::resolve::confirm;
-use crate::consumers::changes::{self, ALL_TYPES, History, Start};
-use crate::consumers::{self, Backlog, Consumer, ConsumerRoute};
+use crate::config::input::time::moment;
+use crate::config::input::values::{bare, not_blank};
+use crate::config::options::database::DatabaseArgs;
+use crate::config::options::usage::BadUsage;
+use crate::config::system::System;
 use crate::display::consumers::{owed, removal};
 use crate::display::text::precise_time;
-use crate::input::time::moment;
-use crate::input::values::{bare, not_blank};
 use crate::model::moment::Moment;
 use crate::model::target::HoldKind;
-use crate::options::database::DatabaseArgs;
-use crate::options::usage::BadUsage;
 use crate::registry;
+use crate::registry::consumers::changes::{self, ALL_TYPES, History, Start};
+use crate::registry::consumers::{self, Backlog, Consumer, ConsumerRoute};
 use crate::store::{Store, StoreError};
-use crate::system::System;
 
 const NOW: Start = Start::Since(Moment::Ago(Duration::ZERO));
 

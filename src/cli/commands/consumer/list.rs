@@ -5,12 +5,12 @@ use serde::Serialize;
 use super::ON_AN_INBOX;
 use crate::cli::options::consumer::producers;
 use crate::cli::output::Output;
-use crate::consumers::{self, Backlog, Consumer, ConsumerRoute};
+use crate::config::options::database::DatabaseArgs;
+use crate::config::system::System;
 use crate::display::consumers::{lag, owed, state, types};
 use crate::display::text::{one_line, precise_time, table};
 use crate::inbox;
-use crate::options::database::DatabaseArgs;
-use crate::system::System;
+use crate::registry::consumers::{self, Backlog, Consumer, ConsumerRoute};
 
 #[derive(Serialize)]
 struct Document {

@@ -8,14 +8,14 @@ use crate::cli::options::by::By;
 use crate::cli::options::consumer::{ConsumerName, producers};
 use crate::cli::output::Output;
 use crate::cli::resolve::confirm;
-use crate::consumers::changes::{self, ALL_TYPES};
-use crate::consumers::{self, Consumer};
+use crate::config::input::values::not_blank;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::options::usage::BadUsage;
+use crate::config::system::{Part, System};
 use crate::display::consumers::owed;
 use crate::inbox;
-use crate::input::values::not_blank;
-use crate::options::database::DatabaseArgs;
-use crate::options::usage::BadUsage;
-use crate::system::{Part, System};
+use crate::registry::consumers::changes::{self, ALL_TYPES};
+use crate::registry::consumers::{self, Consumer};
 
 /// Which inbox stops.
 #[derive(Args, Clone, Debug)]

@@ -8,12 +8,12 @@ use super::ON_AN_INBOX;
 use crate::cli::options::by::By;
 use crate::cli::options::consumer::ConsumerName;
 use crate::cli::output::Output;
-use crate::consumers::{self, changes};
+use crate::config::input::values::not_blank;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::options::usage::BadUsage;
+use crate::config::system::{Part, System};
 use crate::inbox;
-use crate::input::values::not_blank;
-use crate::options::database::DatabaseArgs;
-use crate::options::usage::BadUsage;
-use crate::system::{Part, System};
+use crate::registry::consumers::{self, changes};
 
 /// The two names of one inbox.
 #[derive(Args, Clone, Debug)]

@@ -1,8 +1,8 @@
 //! The subcommands of `outbox consumer` for the database of a consumer without an inbox.
 
 use crate::cli::output::Output;
+use crate::config::options::database::DatabaseArgs;
 use crate::display::text::one_line;
-use crate::options::database::DatabaseArgs;
 use crate::store::Store;
 use crate::without_inbox;
 use crate::without_inbox::Resolution;

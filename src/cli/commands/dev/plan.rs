@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use url::{Host, Url};
 
+use crate::config::options::routing::DeclaredRoute;
+use crate::config::options::usage::BadUsage;
+use crate::config::options::webhook::format;
+use crate::config::system::{Part, System, findings};
 use crate::model::check::State;
-use crate::options::routing::DeclaredRoute;
-use crate::options::usage::BadUsage;
-use crate::options::webhook::format;
 use crate::publisher::Routes;
 use crate::runtime::checks::StartupCause;
 use crate::runtime::start::StartupFailed;
-use crate::system::{Part, System, findings};
 use crate::transport::inbox::joined;
 use crate::transport::webhook::WebhookConfig;
 use crate::transport::{INBOX_PREFIX, WEBHOOK_PREFIX};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
+use crate::config::input::time::time;
 use crate::display::text::shortened;
-use crate::input::time::time;
 use crate::message::NewMessage;
-use crate::validation::json;
+use crate::message::validation::json;
 
 /// Longer keys are truncated in errors.
 const MAX_KEY_CHARS: usize = 64;

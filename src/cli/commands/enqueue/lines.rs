@@ -3,8 +3,8 @@
 use std::io::{BufRead, Read as _};
 
 use super::line::message;
+use crate::config::input::payload::MAX_BYTES;
 use crate::encoding::decoded;
-use crate::input::payload::MAX_BYTES;
 use crate::message::NewMessage;
 
 /// A chunk ends after the line that fills it.

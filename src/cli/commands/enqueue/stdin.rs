@@ -11,13 +11,13 @@ use super::Written;
 use super::lines::{Chunk, LineError, Lines};
 use crate::cli::output::Output;
 use crate::cli::progress;
+use crate::config::options::database::DatabaseArgs;
+use crate::config::options::usage::BadUsage;
 use crate::display::sentence::sentence;
 use crate::display::text::messages;
 use crate::encoding::stream::as_utf_8;
 use crate::enqueue::{EnqueueError, enqueue_many};
 use crate::message::{MessageId, NewMessage};
-use crate::options::database::DatabaseArgs;
-use crate::options::usage::BadUsage;
 use crate::store::Store;
 
 /// The options that describe one message.

@@ -11,11 +11,11 @@ use tracing::{info, warn};
 use super::report::{Advice, Report};
 use crate::cli::output::Output;
 use crate::cli::progress;
-use crate::input::name::Name;
-use crate::options::database::{DatabaseArgs, consumer_login};
-use crate::reconcile::pair::{Pair, Stores, Verdict};
-use crate::reconcile::{Scope, Totals};
-use crate::system::{Link, System};
+use crate::config::input::name::Name;
+use crate::config::options::database::{DatabaseArgs, consumer_login};
+use crate::config::system::{Link, System};
+use crate::repair::reconcile::pair::{Pair, Stores, Verdict};
+use crate::repair::reconcile::{Scope, Totals};
 
 /// The interval of progress lines where there is no terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

@@ -6,9 +6,9 @@ use clap::{Args as _, Command, FromArgMatches as _};
 
 use super::{ReconcileArgs, jobs, repair};
 use crate::cli::output::Output;
+use crate::config::system::{Part, System};
 use crate::console::declared::RepairPlanner;
-use crate::restore::Repair;
-use crate::system::{Part, System};
+use crate::repair::restore::Repair;
 
 /// `None` unless the file connects an outbox with this inbox, and the URLs of all those databases are set.
 pub(crate) fn repair_planner(system: &System, inbox: &Part) -> Option<RepairPlanner> {

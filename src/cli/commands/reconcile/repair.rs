@@ -19,18 +19,20 @@ use crate::cli::progress;
 use crate::cli::resolve::confirm;
 use crate::cli::signals::stop_token;
 use crate::cli::system::{conclude, exit_code};
+use crate::config::input::values::{Rate, name, not_blank};
+use crate::config::options::usage::BadUsage;
 use crate::display::suggestion::completed;
 use crate::display::text::{messages, one_line};
-use crate::input::values::{Rate, name, not_blank};
 use crate::inspect;
 use crate::model::gate_kind::GateKind;
 use crate::model::locator::Locator;
 use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
-use crate::options::usage::BadUsage;
-use crate::reconcile::Reconciliation;
-use crate::reconcile::pair::Pair;
-use crate::restore::{Filter, Mandate, Overrides, Peer, Repair, RepairReport, RepairedRoute, Request, RestoreError};
+use crate::repair::reconcile::Reconciliation;
+use crate::repair::reconcile::pair::Pair;
+use crate::repair::restore::{
+    Filter, Mandate, Overrides, Peer, Repair, RepairReport, RepairedRoute, Request, RestoreError,
+};
 use crate::store::Login;
 
 const REPAIR: &str = "Repair";

@@ -5,8 +5,8 @@ use serde::Serialize;
 use crate::cli::output::Output;
 use crate::display::text::{exact_name, messages, one_line, precise_time};
 use crate::model::locator::Locator;
-use crate::reconcile::{Difference, Parties, Reason, Totals};
-use crate::restore::restore_advice;
+use crate::repair::reconcile::{Difference, Parties, Reason, Totals};
+use crate::repair::restore::restore_advice;
 
 /// Limits of the text form.
 const MAX_LINES: u64 = 100;

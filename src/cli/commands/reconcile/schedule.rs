@@ -9,12 +9,12 @@ use super::report::{Advice, Report};
 use crate::cli::commands::run::listen::listen;
 use crate::cli::output::Output;
 use crate::cli::signals;
-use crate::input::name::Name;
-use crate::input::values::{Span, SpanOrOff};
+use crate::config::input::name::Name;
+use crate::config::input::values::{Span, SpanOrOff};
+use crate::config::system::{Link, System};
 use crate::model::listen::Listen;
-use crate::reconcile::pair::Verdict;
+use crate::repair::reconcile::pair::Verdict;
 use crate::runtime::reconciler::Reconciler;
-use crate::system::{Link, System};
 
 /// A schedule that writes the summary of each full comparison.
 pub(crate) struct ReportingSchedule {

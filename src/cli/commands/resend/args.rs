@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args, Subcommand};
 
 use crate::cli::options::by::By;
-use crate::input::name::Name;
-use crate::input::time::moment;
-use crate::input::values::{Rate, name, not_blank};
+use crate::config::input::name::Name;
+use crate::config::input::time::moment;
+use crate::config::input::values::{Rate, name, not_blank};
+use crate::config::options::transports::TransportArgs;
 use crate::model::moment::Moment;
-use crate::options::transports::TransportArgs;
-use crate::resend::Selection;
+use crate::repair::resend::Selection;
 use crate::store::{Store, StoreError};
 
 const SELECTION: &str = "Selection";

@@ -15,8 +15,8 @@ use crate::cli::progress;
 use crate::cli::signals::stop_token;
 use crate::display::resend::{self, ResendPlan, next_steps};
 use crate::display::text::{messages, one_line};
-use crate::resend::records::Resend;
-use crate::resend::{Report, ResendError, Run, Wait};
+use crate::repair::resend::records::Resend;
+use crate::repair::resend::{Report, ResendError, Run, Wait};
 use crate::store::Store;
 use crate::transport::client::Clients;
 

@@ -1,7 +1,7 @@
 //! The plan and the result of a restore, for people.
 
 use crate::display::text::{messages, one_line};
-use crate::restore::{Action, BackfillReport, Decision, Kind, Report, SchemaReport, listed};
+use crate::repair::restore::{Action, BackfillReport, Decision, Kind, Report, SchemaReport, listed};
 
 pub(super) fn plan(report: &Report) -> String {
     let schemas = report.schemas.iter().map(|schema| {

@@ -1,9 +1,9 @@
 //! The HTTP listener of `run`.
 
+use crate::config::options::usage::BadUsage;
 use crate::model::listen::Listen;
-use crate::monitor::Server;
-use crate::monitor::listen::bind;
-use crate::options::usage::BadUsage;
+use crate::runtime::monitor::Server;
+use crate::runtime::monitor::listen::bind;
 
 /// Starts the server, unless it is disabled.
 pub(crate) async fn listen(on: Listen) -> anyhow::Result<Option<Server>> {

@@ -8,13 +8,13 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::cli::options::connect::Connect;
+use crate::config::options::database::DatabaseArgs;
 use crate::display::inbox::identity;
 use crate::display::sentence::{safe, sentence};
 use crate::display::text::{self, one_line};
 use crate::inspect::chain::{self, Installation, Linked, Links, NotSearched, Record};
 use crate::inspect::surroundings::{location, neighbours};
 use crate::message::{MessageId, Status};
-use crate::options::database::DatabaseArgs;
 use crate::store::{Login, Store};
 use crate::{inbox, inspect, schema};
 

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::io::{Cursor, SeekFrom};
 
+use crate::config::input::name::Name;
+use crate::config::input::values::{bare, not_blank, unquoted};
 use crate::encoding::{MARK, decoded, without_mark};
-use crate::input::name::Name;
-use crate::input::values::{bare, not_blank, unquoted};
 use crate::operator::moves::MAX_AGGREGATES;
 
 pub(super) const MAX_BYTES: u64 = 4 << 20;

@@ -5,8 +5,8 @@ use serde_json::json;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
+use crate::config::input::values::{name, not_blank};
 use crate::display::text::one_line;
-use crate::input::values::{name, not_blank};
 use crate::store::Store;
 use crate::without_inbox;
 use crate::without_inbox::Assignment;

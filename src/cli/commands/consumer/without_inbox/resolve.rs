@@ -6,8 +6,8 @@ use serde_json::json;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
+use crate::config::input::values::not_blank;
 use crate::display::text::messages;
-use crate::input::values::not_blank;
 use crate::store::Store;
 use crate::without_inbox;
 use crate::without_inbox::Resolution;

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
-use crate::input::values::{Span, not_blank};
+use crate::config::input::values::{Span, not_blank};
 use crate::store::Store;
 use crate::without_inbox;
 

@@ -1,0 +1,173 @@
+//! The link: an attribute by which a message names its predecessor, so that an inbox notices a loss (P10).
+//!
+//! The predecessor is the nearest earlier message of the aggregate that went to the same destination under the same
+//! source, and was not skipped. A counter would need a row for each aggregate, and could not leave those out.
+//!
+//! A message's link is its reserved header until its [entry](crate::publisher::entry) is made. `docs/reference/routes.md` has
+//! the format, and the SQL function `outbox_follow_links` reads it.
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+use crate::message::{LINK_HEADER, Message, MessageId};
+use crate::publisher::Destination;
+use crate::store::executor::StoreExecutor;
+use crate::store::{StoreError, failed};
+
+/// How many done messages of an aggregate are searched for the predecessor (P8).
+const LOOK_BACK: i64 = 32;
+
+/// Longer types are left out, so that a link fits the bytes that an enqueue reserves for it.
+const MAX_TYPE_BYTES: usize = 256;
+
+/// A space separates the fields, and an SNS filter drops a message whose attribute has a quote or a backslash.
+const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'\\').add(b'%');
+
+/// Gives the messages of some routes their links.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Linker {
+    source: String,
+    /// The destination of each aggregate type, or with `None`, of all.
+    routes: Vec<(Option<String>, Destination)>,
+    /// How long a dispatcher's record of its source outlasts it.
+    lease: Duration,
+    /// By aggregate, the last linked message to each destination. The table may not show it as done yet.
+    last_linked: HashMap<String, HashMap<Destination, Predecessor>>,
+}
+
+#[derive(Clone, Debug)]
+struct Predecessor {
+    id: MessageId,
+    first_tried_at: DateTime<Utc>,
+    aggregate_type: String,
+    event_type: String,
+}
+
+impl Linker {
+    pub(crate) fn new(source: &str, routes: Vec<(Option<String>, Destination)>, lease: Duration) -> Self {
+        Self { source: source.to_owned(), routes, lease, last_linked: HashMap::new() }
+    }
+
+    /// Whether any of these messages gets a link.
+    pub(crate) fn applies_to(&self, messages: &[Message]) -> bool {
+        messages.iter().any(|message| self.destination(message).is_some())
+    }
+
+    /// Links messages that follow the ones of earlier calls, unless their aggregate was [forgotten](Self::retain).
+    /// Those of one aggregate must be in order.
+    pub(crate) async fn link(&mut self, outbox: StoreExecutor<'_>, messages: &mut [Message]) -> Result<(), StoreError> {
+        let mut routed: Vec<_> =
+            messages.iter_mut().filter_map(|message| Some((self.destination(message)?.clone(), message))).collect();
+        let (ids, labels): (Vec<_>, Vec<_>) = routed.iter().map(|(to, message)| (message.id, to.label())).unzip();
+
+        let query = sqlx::query_file!(
+            "src/publisher/link/sql/predecessors.sql",
+            &ids,
+            &labels as &[&str],
+            self.source,
+            self.lease.as_secs_f64(),
+            LOOK_BACK
+        );
+        let rows = query.fetch_all(outbox).await.map_err(failed("find the predecessors"))?;
+        let mut rows: HashMap<_, _> = rows.into_iter().map(|row| (row.id, row)).collect();
+
+        for (destination, message) in &mut routed {
+            let Some(row) = rows.remove(&message.id) else { continue };
+            let last_done = (|| {
+                Some(Predecessor {
+                    id: row.previous_id?,
+                    first_tried_at: row.previous_first_tried_at?,
+                    aggregate_type: row.previous_aggregate_type?,
+                    event_type: row.previous_event_type?,
+                })
+            })();
+
+            let own = Predecessor {
+                id: message.id,
+                first_tried_at: row.first_tried_at,
+                aggregate_type: message.aggregate_type.clone(),
+                event_type: message.event_type.clone(),
+            };
+            let of_aggregate = self.last_linked.entry(message.aggregate_id.clone()).or_default();
+            let last_linked = of_aggregate.insert(destination.clone(), own).filter(|last| last.id < message.id);
+
+            // After an order gap, a done message can stand between two that are sent together.
+            let predecessor = last_done.into_iter().chain(last_linked).max_by_key(|it| it.id);
+            let link = format(&self.source, message.id, destination, predecessor.as_ref());
+            message.set_header(LINK_HEADER, Some(&link));
+        }
+        Ok(())
+    }
+
+    /// Forgets the linked messages of all other aggregates. Their next predecessors come from the table.
+    pub(crate) fn retain(&mut self, mut is_continued: impl FnMut(&str) -> bool) {
+        self.last_linked.retain(|aggregate, _| is_continued(aggregate));
+    }
+
+    /// Forgets the linked messages of the aggregates that begin anew with these.
+    pub(crate) fn restart(&mut self, heads: &[Message]) {
+        for message in heads {
+            self.last_linked.remove(&message.aggregate_id);
+        }
+    }
+
+    fn destination(&self, message: &Message) -> Option<&Destination> {
+        let takes = |name: &Option<String>| name.as_ref().is_none_or(|name| *name == message.aggregate_type);
+        self.routes.iter().find(|(aggregate_type, _)| takes(aggregate_type)).map(|(_, destination)| destination)
+    }
+}
+
+fn format(source: &str, id: MessageId, destination: &Destination, predecessor: Option<&Predecessor>) -> String {
+    let encoded = |text| utf8_percent_encode(text, ENCODED);
+    let way = if destination.label().starts_with("sns:") { "topic" } else { "queue" };
+    let mut link = format!("{}-{id} {way} -", encoded(source));
+
+    if let Some(Predecessor { id, first_tried_at, aggregate_type, event_type }) = predecessor {
+        let _infallible = write!(link, " {id} {}", first_tried_at.timestamp_micros().max(0));
+        let types = format!(" {} {}", encoded(aggregate_type), encoded(event_type));
+        if types.len() <= MAX_TYPE_BYTES {
+            link += &types;
+        }
+    }
+    link
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::validation::LINK_RESERVE_BYTES;
+    use crate::message::validation::preflight::MAX_SOURCE_BYTES;
+
+    const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000:events.fifo";
+
+    fn predecessor(id: MessageId, event_type: &str) -> Predecessor {
+        let first_tried_at = DateTime::from_timestamp_micros(1_799_120_000_000_000).unwrap();
+        Predecessor { id, first_tried_at, aggregate_type: "order".to_owned(), event_type: event_type.to_owned() }
+    }
+
+    #[test]
+    fn the_first_message_of_an_aggregate_names_only_itself() {
+        assert_eq!(format("shop", 17, &Destination::new("https://sqs/1/orders.fifo"), None), "shop-17 queue -");
+    }
+
+    #[test]
+    fn a_link_has_no_character_that_a_topics_filter_drops() {
+        let link = format("a\"b", 17, &Destination::new(TOPIC), Some(&predecessor(12, "5% \\🎁")));
+        assert_eq!(link, "a%22b-17 topic - 12 1799120000000000 order 5%25%20%5C%F0%9F%8E%81");
+    }
+
+    #[test]
+    fn a_link_fits_the_bytes_that_are_reserved_for_it() {
+        let source = "s".repeat(MAX_SOURCE_BYTES);
+        for length in [MAX_TYPE_BYTES - " order ".len(), 100_000] {
+            let predecessor = predecessor(MessageId::MAX - 1, &"e".repeat(length));
+            let link = format(&source, MessageId::MAX, &Destination::new(TOPIC), Some(&predecessor));
+            let attribute = ["outbox-link", "String", &link, "2027-01-31T08:00:00.000000Z"].concat();
+            assert!(attribute.len() <= LINK_RESERVE_BYTES, "{link}");
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! What an inbox waits for from one outbox, and what that proves.
+//!
+//! A queue delivers all that is sent to it. So if an inbox waits for a message through a queue, it reads that queue,
+//! and every message that went there since it began to do so is meant for it. A topic can filter, so it proves nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chrono::{DateTime, Utc};
+
+use super::ReconcileError::{self, Consumer, Producer};
+use super::absent;
+use super::producer::{self, Written};
+use super::server::{self, PAGE};
+use crate::message::MessageId;
+use crate::store::{Store, StoreError, failed};
+use crate::transport::Kind;
+
+/// The inbox's name for a queue if a caller of `outbox_receive` has not passed one.
+const UNNAMED_QUEUE: &str = "";
+
+/// A message that a successor has named, and that the inbox lacks.
+#[derive(Clone, Debug)]
+pub(crate) struct Awaited {
+    pub(crate) aggregate_id: String,
+    pub(crate) is_from_topic: bool,
+    pub(crate) at_producer: AtProducer,
+}
+
+/// What has become of an awaited message in its outbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AtProducer {
+    Sent,
+    Unsent,
+    /// It was purged, erased or skipped, or lost in a restore.
+    Gone,
+}
+
+/// Its memory grows with the number of awaited messages.
+#[derive(Debug, Default)]
+pub(crate) struct Waits {
+    awaited: BTreeMap<MessageId, Awaited>,
+    /// The aggregates that wait through a queue.
+    aggregates: BTreeSet<String>,
+    /// The queues to which awaited messages went.
+    queues: BTreeSet<String>,
+    /// When the inbox began to read each queue.
+    read_since: BTreeMap<String, DateTime<Utc>>,
+}
+
+impl Waits {
+    pub(crate) async fn read(outbox: &Store, inbox: &Store, source: &str) -> Result<Self, ReconcileError> {
+        if !absent::is_readable(inbox).await.map_err(Consumer)? {
+            return Ok(Self::default());
+        }
+        let mut waits = Self { read_since: read_since(inbox).await.map_err(Consumer)?, ..Self::default() };
+
+        let mut after = (String::new(), 0);
+        loop {
+            let page = awaited_after(inbox, source, &after).await.map_err(Consumer)?;
+            let Some((id, last)) = page.last() else { return Ok(waits) };
+            after = (last.aggregate_id.clone(), *id);
+            waits.add(outbox, page).await.map_err(Producer)?;
+        }
+    }
+
+    async fn add(&mut self, outbox: &Store, page: Vec<(MessageId, Awaited)>) -> Result<(), StoreError> {
+        let ids: Vec<_> = page.iter().map(|(id, _)| *id).collect();
+        let erased = BTreeSet::from_iter(producer::erased(outbox, &ids).await?);
+        let written = producer::listed(outbox, &ids).await?;
+        let written: BTreeMap<_, _> = written.iter().map(|message| (message.id, message)).collect();
+
+        for (id, mut awaited) in page {
+            let message = written.get(&id).filter(|message| message.aggregate_id == awaited.aggregate_id);
+            awaited.at_producer = match message {
+                Some(message) if message.done_at.is_none() => AtProducer::Unsent,
+                Some(message) if !message.is_skipped && !erased.contains(&id) => AtProducer::Sent,
+                _ => AtProducer::Gone,
+            };
+
+            if !awaited.is_from_topic {
+                self.aggregates.insert(awaited.aggregate_id.clone());
+                // A resend can take a topic's message through a queue.
+                let destination = message.and_then(|message| message.queue.clone());
+                self.queues.extend(destination.filter(|name| !name.starts_with("sns:") && !Kind::Inbox.matches(name)));
+            }
+            self.awaited.insert(id, awaited);
+        }
+        Ok(())
+    }
+
+    pub(crate) const fn awaited(&self) -> &BTreeMap<MessageId, Awaited> {
+        &self.awaited
+    }
+
+    /// The aggregates that wait through a queue.
+    pub(crate) const fn aggregates(&self) -> &BTreeSet<String> {
+        &self.aggregates
+    }
+
+    pub(crate) fn get(&self, message: &Written) -> Option<&Awaited> {
+        self.awaited.get(&message.id).filter(|awaited| awaited.aggregate_id == message.aggregate_id)
+    }
+
+    /// Whether a wait shows that this message is meant for the inbox.
+    pub(crate) fn shows_meant(&self, message: &Written) -> bool {
+        self.is_awaited_through_queue(message)
+            || message.queue.as_ref().is_some_and(|queue| self.queues.contains(queue)) && self.was_reading(message)
+    }
+
+    /// Whether the inbox had joined when this message was sent, provided that it reads the message's destination.
+    pub(crate) fn had_joined(&self, message: &Written) -> bool {
+        self.is_awaited_through_queue(message) || self.was_reading(message)
+    }
+
+    fn is_awaited_through_queue(&self, message: &Written) -> bool {
+        self.get(message).is_some_and(|awaited| !awaited.is_from_topic)
+    }
+
+    /// The inbox decides by the same two times whether to wait for a message.
+    fn was_reading(&self, message: &Written) -> bool {
+        let Some(queue) = &message.queue else { return false };
+        let unnamed = || self.read_since.get(UNNAMED_QUEUE).filter(|_| self.queues.contains(queue));
+        let since = self.read_since.get(queue).or_else(unnamed);
+        since.is_some_and(|since| Some(*since) <= message.first_tried_at.or(message.done_at))
+    }
+}
+
+async fn read_since(inbox: &Store) -> Result<BTreeMap<String, DateTime<Utc>>, StoreError> {
+    let query = sqlx::query_file!("src/repair/reconcile/sql/reading.sql");
+    let rows = query.map(|row| (row.queue, row.since)).fetch_all(server::read_only(inbox)).await;
+    rows.map(BTreeMap::from_iter).map_err(failed("list the inbox's queues"))
+}
+
+/// The next page. Each message counts as gone until the outbox has shown otherwise.
+async fn awaited_after(
+    inbox: &Store,
+    source: &str,
+    (aggregate_id, id): &(String, MessageId),
+) -> Result<Vec<(MessageId, Awaited)>, StoreError> {
+    let query = sqlx::query_file!("src/repair/reconcile/sql/awaited.sql", source, aggregate_id, id, PAGE as i64);
+    let query = query.map(|row| {
+        let (aggregate_id, is_from_topic) = (row.aggregate_id, row.is_from_topic);
+        (row.id, Awaited { aggregate_id, is_from_topic, at_producer: AtProducer::Gone })
+    });
+    query.fetch_all(server::read_only(inbox)).await.map_err(failed("list awaited messages"))
+}

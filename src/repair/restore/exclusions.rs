@@ -1,0 +1,51 @@
+//! Ends the waits for messages that a backfill leaves out on purpose, so that they are never applied.
+//!
+//! Such a message can hide a lost one before it. So this step follows the backfill, and trusts only the comparison
+//! after that (P10).
+
+use tokio_util::sync::CancellationToken;
+
+use super::backfill::{Backfill, Extent};
+use super::error::{RestoreError, at};
+use super::request::Mandate;
+use crate::store::failed;
+
+/// Each can move hundreds of messages, while its aggregate's receivers wait.
+const PER_STATEMENT: usize = 20;
+
+impl Backfill {
+    /// Compares again if it has ended a wait.
+    pub(super) async fn exclude(&mut self, mandate: Mandate<'_>, stop: &CancellationToken) -> Result<(), RestoreError> {
+        let (link, survey) = (&self.link, &self.comparison.survey);
+        let exclusions: Vec<_> = survey.exclusions().iter().filter(|it| !survey.hides_loss(it)).collect();
+        if exclusions.is_empty() || self.extent() == Extent::Nothing {
+            return Ok(());
+        }
+
+        let (Mandate { by, reason, .. }, count) = (mandate, exclusions.len() as i64);
+        let audit =
+            sqlx::query_file!("src/repair/restore/sql/audit_exclusions.sql", self.destination, count, by, reason);
+        audit
+            .execute(link.producer.store.executor())
+            .await
+            .map_err(failed("audit the backfill"))
+            .map_err(at(&link.subject))?;
+
+        for batch in exclusions.chunks(PER_STATEMENT) {
+            if stop.is_cancelled() {
+                return Err(RestoreError::Interrupted);
+            }
+            let (aggregates, ids): (Vec<_>, Vec<_>) = batch.iter().map(|it| (it.aggregate_id.as_str(), it.id)).unzip();
+            let query = sqlx::query_file_scalar!(
+                "src/repair/restore/sql/exclude.sql",
+                link.source,
+                &aggregates as &[&str],
+                &ids
+            );
+            let excluded =
+                query.fetch_one(link.consumer.store.executor()).await.map_err(failed("exclude awaited messages"));
+            self.report.excluded += excluded.map_err(at(&link.subject))?.unsigned_abs();
+        }
+        self.compare(stop).await
+    }
+}
