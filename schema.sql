@@ -71,7 +71,14 @@ CREATE TABLE outbox (
     lease_expired_at timestamp with time zone,
     error_code text,
     scheduled_at timestamp with time zone,
-    cause_key text
+    cause_key text,
+    key_id bigint,
+    revision integer NOT NULL DEFAULT 0,
+    reapplications integer NOT NULL DEFAULT 0,
+    expired_leases smallint NOT NULL DEFAULT 0,
+    crashes smallint NOT NULL DEFAULT 0,
+    alone_in_lease bigint,
+    stopping_in_lease bigint
 ) WITH (
     fillfactor=80,
     autovacuum_vacuum_scale_factor=0.01,
@@ -1485,8 +1492,6 @@ DECLARE
     last_applied bigint;
     is_next boolean;
     message record;
-    actions text[] := '{}';
-    revisions text[];
     first_identity jsonb;
     applied record;
     is_earlier_statement boolean;
@@ -1531,8 +1536,7 @@ BEGIN
     SELECT o.aggregate_id, o.aggregate_type, o.skip_reason, o.headers ->> 'outbox-cause' AS cause_header,
            o.headers ->> 'outbox:source' AS source, o.headers ->> 'outbox:id' AS producer_id,
            CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version,
-           EXISTS (SELECT FROM outbox_audit AS a
-                   WHERE a.kind = 'message' AND a.name = wanted::text) AS is_audited,
+           CASE WHEN o.key_id IS NULL THEN o.revision ELSE 0 END AS revision, o.reapplications,
            EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = wanted) AS has_call,
            (SELECT p.id FROM outbox AS p
             WHERE (p.aggregate_id, p.id) > (o.aggregate_id, coalesce(last_applied, 0))
@@ -1543,17 +1547,9 @@ BEGIN
     IF NOT FOUND THEN
         PERFORM outbox_apply_reject(wanted, 'is unknown or was purged: roll back, and check that the '
             'handler uses the database of the inbox');
-    ELSIF message.is_audited THEN
-        actions := ARRAY(SELECT a.action FROM outbox_audit AS a
-                         WHERE a.kind = 'message' AND a.name = wanted::text
-                           AND a.action IN ('retry', 'replace', 'reapply')
-                         -- Plain `a.id` could select a scan of the primary key.
-                         ORDER BY a.id + 0);
-    END IF;
-    revisions := array_remove(actions, 'reapply');
-    IF message.skip_reason IS NOT NULL THEN
+    ELSIF message.skip_reason IS NOT NULL THEN
         PERFORM outbox_apply_reject(wanted, 'was skipped by an operator: roll back');
-    ELSIF cardinality(revisions) <> key_revision THEN
+    ELSIF message.revision <> key_revision THEN
         PERFORM outbox_apply_reject(wanted, 'was retried or replaced by an operator, so this request is '
             'stale: roll back');
     END IF;
@@ -1608,7 +1604,7 @@ BEGIN
                 current_schema(),
                 coalesce(first_identity,
                          jsonb_build_array(message.source, message.producer_id)),
-                cardinality(actions) - key_revision),
+                message.reapplications),
             'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
         RETURN true;
     END IF;
@@ -1627,7 +1623,11 @@ BEGIN
         END IF;
         RETURN NOT is_earlier_statement;
     END IF;
-    RETURN outbox_apply_duplicate(wanted, applied.revision, revisions);
+    RETURN outbox_apply_duplicate(wanted, applied.revision, ARRAY(
+        SELECT a.action FROM outbox_audit AS a
+        WHERE message.revision > 0 AND a.kind = 'message' AND a.name = wanted::text AND a.action IN ('retry', 'replace')
+        -- Plain `a.id` could select a scan of the primary key.
+        ORDER BY a.id + 0));
 END
 $function$;
 
@@ -1939,6 +1939,22 @@ BEGIN
 END
 $function$;
 
+--- function outbox_audit_updates_key()
+CREATE OR REPLACE FUNCTION outbox_audit_updates_key()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    IF NEW.name ~ '^[0-9]{1,18}$' THEN
+        PERFORM outbox_update_key(NEW.name::bigint);
+    END IF;
+    RETURN NULL;
+END
+$function$;
+
 --- function outbox_audited_source()
 CREATE OR REPLACE FUNCTION outbox_audited_source()
  RETURNS text
@@ -2154,19 +2170,6 @@ BEGIN
     RAISE EXCEPTION 'new row for relation "outbox" violates check constraint "%"', violated
         USING ERRCODE = 'check_violation', TABLE = 'outbox', CONSTRAINT = violated,
               DETAIL = format('The failing row has id %s.', id);
-END
-$function$;
-
---- function outbox_check_transaction(xid8)
-CREATE OR REPLACE FUNCTION outbox_check_transaction(expected xid8)
- RETURNS void
- LANGUAGE plpgsql
-AS $function$
-BEGIN
-    IF pg_current_xact_id_if_assigned() IS DISTINCT FROM expected THEN
-        RAISE EXCEPTION 'a handler must not end its transaction: remove its COMMIT or ROLLBACK'
-            USING ERRCODE = 'invalid_transaction_termination';
-    END IF;
 END
 $function$;
 
@@ -2684,9 +2687,6 @@ BEGIN
         END IF;
     END IF;
 
-    INSERT INTO outbox_response (message_id, kind, lease_version)
-    SELECT g.message_id, 'refusal', g.lease_version FROM outbox_refused_gates() AS g
-    ON CONFLICT DO NOTHING;
     DELETE FROM outbox_response
     WHERE ctid = ANY (ARRAY(
         SELECT own.ctid
@@ -2699,31 +2699,6 @@ BEGIN
                    OR e.effect = 'unverified' AND s.kind <> 'success')
             FOR UPDATE SKIP LOCKED) AS own));
     RETURN true;
-END
-$function$;
-
---- function outbox_compat_incoming(record)
-CREATE OR REPLACE FUNCTION outbox_compat_incoming(m record)
- RETURNS outbox_incoming
- LANGUAGE plpgsql
-AS $function$
-DECLARE
-    body CONSTANT record := outbox_receive_body(m.payload);
-BEGIN
-    RETURN jsonb_populate_record(NULL::outbox_incoming, to_jsonb(m) || jsonb_build_object(
-        'written_at', m.headers -> 'outbox:time', 'body_hash', body.hash, 'envelope_id', body.envelope_id));
-END
-$function$;
-
---- function outbox_compat_verdict(outbox_verdict)
-CREATE OR REPLACE FUNCTION outbox_compat_verdict(verdict outbox_verdict)
- RETURNS text
- LANGUAGE plpgsql
-AS $function$
-BEGIN
-    RETURN CASE verdict.action
-        WHEN 'drop' THEN 'duplicate'
-        WHEN 'gate' THEN verdict.code || ': ' || verdict.detail END;
 END
 $function$;
 
@@ -2856,8 +2831,8 @@ BEGIN
 END
 $function$;
 
---- function outbox_delete_replaced()
-CREATE OR REPLACE FUNCTION outbox_delete_replaced()
+--- function outbox_delete_dependents()
+CREATE OR REPLACE FUNCTION outbox_delete_dependents()
  RETURNS trigger
  LANGUAGE plpgsql
  SECURITY DEFINER
@@ -2923,22 +2898,6 @@ BEGIN
 END
 $function$;
 
---- function outbox_dispatcher_without_debts(text)
-CREATE OR REPLACE FUNCTION outbox_dispatcher_without_debts(inbox_name text)
- RETURNS text
- LANGUAGE plpgsql
- STABLE
- SET search_path TO :"schema", 'pg_temp'
-AS $function$
-BEGIN
-    RETURN (SELECT min(d.reported_by)
-            FROM outbox_destination AS d
-            CROSS JOIN outbox_route_inboxes(d.routes) AS r
-            WHERE d.kind = 'dispatcher' AND d.routes_until > now() AND NOT d.knows_debts
-              AND r.inbox = inbox_name);
-END
-$function$;
-
 --- function outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
 CREATE OR REPLACE FUNCTION outbox_due_at(created_at timestamp with time zone, scheduled_at timestamp with time zone, available_at timestamp with time zone, first_tried_at timestamp with time zone)
  RETURNS timestamp with time zone
@@ -2968,7 +2927,7 @@ DECLARE
     recorded_under bigint;
 BEGIN
     FOREACH message_id IN ARRAY coalesce(ids, '{}') LOOP
-        SELECT o.status, o.skip_reason, o.lease_version, o.last_error INTO m
+        SELECT o.status, o.skip_reason INTO m
         FROM outbox AS o WHERE o.id = outbox_effects.message_id;
         SELECT a.applied_at, coalesce(a.lease_version, -1) INTO applied_at, recorded_under
         FROM outbox_applied AS a WHERE a.message_id = outbox_effects.message_id;
@@ -2978,11 +2937,7 @@ BEGIN
         ELSIF m.status IS NULL THEN
             effect := CASE WHEN applied_at IS NULL THEN 'purged' ELSE 'applied' END;
         ELSIF applied_at IS NOT NULL THEN
-            -- Dispatchers up to 0.3.0 note no refusal, but their gates quote it.
             effect := CASE
-                WHEN m.status = 'dead' AND recorded_under IN (m.lease_version, -1)
-                     AND m.last_error LIKE '%; response: %'
-                     AND m.last_error !~ '^retries exhausted[^;]*HTTP (408|50[234]|52)' THEN 'refused'
                 WHEN EXISTS (SELECT FROM outbox_response AS s
                              WHERE (s.message_id, s.kind, s.lease_version)
                                  = (outbox_effects.message_id, 'refusal', recorded_under)) THEN 'refused'
@@ -3372,7 +3327,6 @@ CREATE OR REPLACE FUNCTION outbox_fall_behind(inbox_name text)
 AS $function$
 DECLARE
     consumer integer;
-    dispatcher text;
 BEGIN
     -- During a rename, dispatchers with either name can run, and neither may hold up its other inboxes.
     SELECT c.id INTO consumer FROM outbox_direct_consumer AS c
@@ -3386,13 +3340,6 @@ BEGIN
     END IF;
     UPDATE outbox_direct_consumer AS c SET behind_since = now()
     WHERE c.id = consumer AND c.behind_since IS NULL;
-    IF FOUND THEN
-        dispatcher := outbox_dispatcher_without_debts(inbox_name);
-    END IF;
-    IF dispatcher IS NOT NULL THEN
-        RAISE EXCEPTION '% cannot catch up separately while dispatcher % sends to it: upgrade that '
-            'dispatcher to 0.6.0', inbox_name, dispatcher USING ERRCODE = 'object_not_in_prerequisite_state';
-    END IF;
     RETURN consumer;
 END
 $function$;
@@ -3624,7 +3571,7 @@ BEGIN
         FROM outbox_route_inboxes(routes) AS r
         CROSS JOIN outbox_inbox_is_held(r.inbox) AS is_held
         GROUP BY r.destination
-        HAVING bool_and(is_held) OR bool_or(is_held AND outbox_dispatcher_without_debts(r.inbox) IS NOT NULL));
+        HAVING bool_and(is_held));
 END
 $function$;
 
@@ -4281,7 +4228,7 @@ CREATE OR REPLACE FUNCTION outbox_oldest_program()
  RETURNS integer
  LANGUAGE sql
  IMMUTABLE
-AS $function$SELECT 18$function$;
+AS $function$SELECT 52$function$;
 
 --- function outbox_other_server()
 CREATE OR REPLACE FUNCTION outbox_other_server()
@@ -4619,9 +4566,8 @@ CREATE OR REPLACE FUNCTION outbox_protect_gate()
  SET search_path TO :"schema", 'pg_temp'
 AS $function$
 DECLARE
-    -- Only a message that was never claimed still has the kinds of its arrival. Up to schema 42, those had no code.
-    stored_kinds CONSTANT text :=
-        CASE WHEN OLD.lease_version = 0 THEN coalesce(OLD.error_code, OLD.last_error) END;
+    -- Only a message that was never claimed still has the kinds of its arrival.
+    stored_kinds CONSTANT text := CASE WHEN OLD.lease_version = 0 THEN OLD.error_code END;
     effect CONSTANT text := (SELECT e.effect FROM outbox_effects(ARRAY[OLD.id]) AS e);
     kind CONSTANT text := coalesce(
         (SELECT 'MissingPredecessor' FROM outbox_wait AS w
@@ -4630,7 +4576,7 @@ DECLARE
         substring(stored_kinds FROM 'MissingPredecessor|ChangedReplay|ConflictingId|PossibleDuplicate|LateArrival'),
         CASE WHEN effect = 'refused' THEN 'RefusedButRecorded'
              WHEN effect = 'unapplied' THEN 'NotApplied'
-             WHEN OLD.last_error LIKE 'TransactionEnded:%' THEN 'TransactionEnded' END);
+             WHEN OLD.error_code = 'TransactionEnded' THEN 'TransactionEnded' END);
 BEGIN
     IF kind IS NOT NULL THEN
         RAISE EXCEPTION 'message % is a % gate, which only the operator role can resolve', OLD.id, kind
@@ -4926,16 +4872,6 @@ BEGIN
 END
 $function$;
 
---- function outbox_receive_alias(record, bigint)
-CREATE OR REPLACE FUNCTION outbox_receive_alias(m record, id bigint)
- RETURNS void
- LANGUAGE plpgsql
-AS $function$
-BEGIN
-    PERFORM outbox_store_alias(outbox_compat_incoming(m), id);
-END
-$function$;
-
 --- function outbox_receive_body(jsonb)
 CREATE OR REPLACE FUNCTION outbox_receive_body(payload jsonb, OUT hash bigint, OUT envelope_id text)
  RETURNS record
@@ -4960,33 +4896,6 @@ BEGIN
 END
 $function$;
 
---- function outbox_receive_by_body(record, bigint)
-CREATE OR REPLACE FUNCTION outbox_receive_by_body(m record, hash bigint)
- RETURNS text
- LANGUAGE plpgsql
-AS $function$
-DECLARE
-    message outbox_incoming := outbox_compat_incoming(m);
-BEGIN
-    message.body_hash := hash;
-    RETURN outbox_compat_verdict(outbox_classify_by_body(message));
-END
-$function$;
-
---- function outbox_receive_by_id(record, record)
-CREATE OR REPLACE FUNCTION outbox_receive_by_id(m record, body record)
- RETURNS text
- LANGUAGE plpgsql
-AS $function$
-DECLARE
-    message outbox_incoming := outbox_compat_incoming(m);
-BEGIN
-    message.body_hash := body.hash;
-    message.envelope_id := body.envelope_id;
-    RETURN outbox_compat_verdict(outbox_classify_by_id(message));
-END
-$function$;
-
 --- function outbox_receive_event(text, text, text, text, text, text)
 CREATE OR REPLACE FUNCTION outbox_receive_event(source text, id text, aggregate_type text, aggregate_id text, event_type text, body text)
  RETURNS boolean
@@ -4998,16 +4907,6 @@ CREATE OR REPLACE FUNCTION outbox_receive_event(source text, id text, aggregate_
 AS $function$
 BEGIN
     RETURN outbox_store_event(source, id, aggregate_type, aggregate_id, event_type, body) IS NOT NULL;
-END
-$function$;
-
---- function outbox_receive_is_behind_move(record)
-CREATE OR REPLACE FUNCTION outbox_receive_is_behind_move(m record)
- RETURNS boolean
- LANGUAGE plpgsql
-AS $function$
-BEGIN
-    RETURN outbox_is_behind_move(outbox_compat_incoming(m));
 END
 $function$;
 
@@ -5031,16 +4930,6 @@ BEGIN
 END
 $function$;
 
---- function outbox_receive_kafka(record)
-CREATE OR REPLACE FUNCTION outbox_receive_kafka(m record)
- RETURNS text
- LANGUAGE plpgsql
-AS $function$
-BEGIN
-    RETURN outbox_compat_verdict(outbox_classify_kafka(outbox_compat_incoming(m)));
-END
-$function$;
-
 --- function outbox_receive_lock(boolean, boolean)
 CREATE OR REPLACE FUNCTION outbox_receive_lock(has_sourceless boolean, has_foreign boolean)
  RETURNS boolean
@@ -5060,16 +4949,6 @@ BEGIN
         PERFORM pg_advisory_xact_lock_shared(hashtext('outbox receive'), inbox);
     END IF;
     RETURN true;
-END
-$function$;
-
---- function outbox_receive_may_precede(record, bigint, bigint, timestamp with time zone)
-CREATE OR REPLACE FUNCTION outbox_receive_may_precede(m record, later_id bigint, later_row bigint, written_by timestamp with time zone)
- RETURNS boolean
- LANGUAGE plpgsql
-AS $function$
-BEGIN
-    RETURN outbox_may_precede(outbox_compat_incoming(m), later_id, later_row, written_by);
 END
 $function$;
 
@@ -5215,19 +5094,6 @@ BEGIN
 END
 $function$;
 
---- function outbox_receive_replay(record, bigint)
-CREATE OR REPLACE FUNCTION outbox_receive_replay(m record, new_id bigint)
- RETURNS text
- LANGUAGE plpgsql
-AS $function$
-DECLARE
-    message outbox_incoming := outbox_compat_incoming(m);
-BEGIN
-    message.id := new_id;
-    RETURN outbox_compat_verdict(outbox_classify_replay(message));
-END
-$function$;
-
 --- function outbox_receive_sources(text)
 CREATE OR REPLACE FUNCTION outbox_receive_sources(aggregate text)
  RETURNS text[]
@@ -5272,16 +5138,6 @@ BEGIN
         INSERT INTO outbox_unhandled (message_id, event_type) VALUES (stored_id, event_type);
     END IF;
     RETURN true;
-END
-$function$;
-
---- function outbox_receive_verdict(record)
-CREATE OR REPLACE FUNCTION outbox_receive_verdict(m record)
- RETURNS text
- LANGUAGE plpgsql
-AS $function$
-BEGIN
-    RETURN outbox_compat_verdict(outbox_classify(outbox_compat_incoming(m)));
 END
 $function$;
 
@@ -5345,6 +5201,7 @@ DECLARE
         OLD.status = 'processing' AND NEW.status IN ('pending', 'dead') AND NEW.last_error IS NOT NULL;
     is_retried CONSTANT boolean := has_failed AND NEW.status = 'pending';
     error record;
+    code text := NEW.error_code;
     failure_number bigint;
 BEGIN
     error := outbox_split_error(OLD.last_error);
@@ -5369,6 +5226,12 @@ BEGIN
             USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
 
+    -- A dispatcher of 0.9.0 gives every gate the code `failed`. These two must not be retried blindly.
+    IF NEW.status = 'dead' AND code = 'failed' AND NEW.last_error ~ '^(TransactionEnded|Crashed):' THEN
+        code := split_part(NEW.last_error, ':', 1);
+        UPDATE outbox AS o SET error_code = code WHERE o.id = NEW.id;
+    END IF;
+
     -- The lock on the message serializes these writes.
     UPDATE outbox_failure AS f SET is_open = is_retried
     WHERE (f.message_id, f.number) = (NEW.id, 1) AND f.is_open <> is_retried;
@@ -5383,7 +5246,7 @@ BEGIN
 
     IF has_failed THEN
         INSERT INTO outbox_failure (message_id, number, is_open, error_code, error)
-        VALUES (NEW.id, failure_number, is_retried AND failure_number = 1, NEW.error_code, left(error.withheld, 500))
+        VALUES (NEW.id, failure_number, is_retried AND failure_number = 1, code, left(error.withheld, 500))
         ON CONFLICT DO NOTHING;
         IF failure_number > 20 THEN
             DELETE FROM outbox_failure AS f WHERE (f.message_id, f.number) = (NEW.id, failure_number - 19);
@@ -5461,7 +5324,6 @@ DECLARE
     has_lost_types CONSTANT boolean := NEW.routes @? '$.* ? (@ == null)';
     holder text;
     route record;
-    behind text;
 BEGIN
     IF inboxes = '{}' AND NOT EXISTS (SELECT FROM outbox_direct_consumer) THEN
         RETURN NULL;
@@ -5516,18 +5378,6 @@ BEGIN
     WHERE NOT EXISTS (SELECT FROM outbox_direct_route AS r
                       WHERE r.consumer_id = c.id AND r.aggregate_type = '' AND r.is_routed)
     ON CONFLICT DO NOTHING;
-
-    IF NOT NEW.knows_debts THEN
-        -- The lock waits for an inbox that is falling behind, and lets one that does so later see this lease.
-        PERFORM FROM outbox_direct_consumer AS c WHERE c.inbox = ANY (inboxes) ORDER BY c.inbox FOR SHARE;
-        SELECT min(c.inbox) INTO behind FROM outbox_direct_consumer AS c
-        WHERE c.inbox = ANY (inboxes) AND c.behind_since IS NOT NULL;
-    END IF;
-    IF behind IS NOT NULL THEN
-        RAISE EXCEPTION '% is owed messages, which this version would overtake: run 0.6.0 or later until '
-            '`outbox consumer list` shows that it has caught up', behind
-            USING ERRCODE = 'object_not_in_prerequisite_state';
-    END IF;
     RETURN NULL;
 END
 $function$;
@@ -5736,7 +5586,7 @@ BEGIN
     FOR was IN
         SELECT p.is_admitted, p.must_move, m.*
         FROM outbox_reorder_plan(aggregate) AS p CROSS JOIN LATERAL (
-            SELECT o.id, o.status, o.attempts, o.last_error, o.died_at, o.lease_version
+            SELECT o.id, o.status, o.attempts, o.last_error, o.error_code, o.died_at, o.lease_version
             FROM outbox AS o WHERE o.id = p.id LIMIT 1) AS m
         WHERE p.is_admitted OR p.must_move
         ORDER BY p.place
@@ -5751,7 +5601,7 @@ BEGIN
         new_status := CASE
             WHEN was.is_admitted THEN 'pending'
             WHEN EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = new_id AND c.is_key_expired) THEN was.status
-            WHEN was.lease_version > 0 AND was.died_at IS NOT NULL AND was.last_error NOT LIKE 'Crashed:%'
+            WHEN was.lease_version > 0 AND was.died_at IS NOT NULL AND was.error_code IS DISTINCT FROM 'Crashed'
             THEN 'pending'
             ELSE was.status END;
         IF new_status = 'pending' THEN
@@ -5766,7 +5616,7 @@ BEGIN
         INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
         VALUES (operator_name, 'reorder', 'message', new_id::text, aggregate, why,
                 jsonb_build_object('id', was.id, 'status', was.status, 'attempts', was.attempts,
-                                   'last_error', was.last_error, 'died_at', was.died_at),
+                                   'last_error', was.last_error, 'error_code', was.error_code, 'died_at', was.died_at),
                 jsonb_build_object('id', new_id, 'status', new_status));
     END LOOP;
 
@@ -5781,7 +5631,7 @@ CREATE OR REPLACE FUNCTION outbox_reorder_move(old_id bigint)
  LANGUAGE plpgsql
 AS $function$
 DECLARE
-    revision CONSTANT integer := (
+    revisions CONSTANT integer := (
         SELECT count(*) FROM outbox_audit AS a
         WHERE a.kind = 'message' AND a.name = old_id::text AND a.action IN ('retry', 'replace'));
     new_id bigint;
@@ -5814,11 +5664,13 @@ BEGIN
 
     -- After an earlier move, it still has the key from before that, unless it was retried since.
     UPDATE outbox_reordered AS r
-    SET message_id = new_id, key_revision = CASE WHEN revision = 0 THEN r.key_revision END
+    SET message_id = new_id, key_revision = CASE WHEN revisions = 0 THEN r.key_revision END
     WHERE r.message_id = old_id;
-    has_older_key := FOUND AND revision = 0;
+    has_older_key := FOUND AND revisions = 0;
     INSERT INTO outbox_reordered (former_id, message_id, key_revision)
-    VALUES (old_id, new_id, CASE WHEN NOT has_older_key THEN revision END);
+    VALUES (old_id, new_id, CASE WHEN NOT has_older_key THEN revisions END);
+
+    PERFORM outbox_update_key(new_id);
     RETURN new_id;
 END
 $function$;
@@ -5886,7 +5738,7 @@ BEGIN
                            WHERE a.kind = 'message' AND a.name = o.id::text AND a.action = 'reapply' LIMIT 1)
                      THEN 'applied'
                      WHEN (SELECT true FROM outbox_response AS s WHERE (s.message_id, s.kind) = (o.id, 'success') LIMIT 1)
-                          OR o.last_error LIKE 'TransactionEnded:%'
+                          OR o.error_code = 'TransactionEnded'
                      THEN 'unrecorded'
                      WHEN o.status = 'processing' THEN 'in_flight' END AS obstacle
           FROM outbox AS o WHERE o.id = ANY (moved)) AS m
@@ -5903,9 +5755,8 @@ CREATE OR REPLACE FUNCTION outbox_reorder_plan(aggregate text, after_id bigint D
 AS $function$
     WITH unfinished AS MATERIALIZED (
         SELECT o.id, sent.source, sent.outbox_id, sent.is_replay,
-               o.lease_version = 0 AND o.last_error LIKE '%LateArrival:%' AS arrived_late,
-               o.status = 'dead' AND o.lease_version = 0 AND o.last_error LIKE 'LateArrival:%'
-                   AND o.last_error NOT LIKE '%EscapedContent:%' AS is_only_late,
+               o.lease_version = 0 AND 'LateArrival' = ANY (string_to_array(o.error_code, ',')) AS arrived_late,
+               o.status = 'dead' AND o.lease_version = 0 AND o.error_code = 'LateArrival' AS is_only_late,
                -- An earlier move has cleared first_tried_at.
                o.first_tried_at IS NOT NULL
                    OR (SELECT true FROM outbox_failure AS f WHERE f.message_id = o.id LIMIT 1) AS was_tried
@@ -5988,19 +5839,16 @@ BEGIN
         IF was.id <> gate_id THEN
             result := outbox_repaired(was, jsonb_build_object('aggregate_id', target));
             -- An infinite delay may mean "never", which needs its own decision.
-            -- A gate from before schema 43 has no code, so its error decides.
-            time_error := CASE
-                WHEN was.lease_version = 0
-                     AND coalesce('InvalidTime' = ANY (string_to_array(was.error_code, ',')), true)
-                THEN substring(was.last_error FROM 'InvalidTime: .*') END;
-            time_code := CASE WHEN time_error IS NOT NULL THEN 'InvalidTime' END;
+            time_code := CASE WHEN was.lease_version = 0 AND 'InvalidTime' = ANY (string_to_array(was.error_code, ','))
+                              THEN 'InvalidTime' END;
+            time_error := time_code || coalesce(substring(was.last_error FROM 'InvalidTime(: .*)'), '');
         END IF;
         IF result.problem IS NULL THEN
             fixed := result.stored;
             UPDATE outbox AS o
             SET aggregate_type = fixed.aggregate_type, aggregate_id = fixed.aggregate_id,
                 event_type = fixed.event_type, payload = fixed.payload, headers = fixed.headers,
-                ordered = fixed.ordered, parked = false, attempts = 0,
+                ordered = fixed.ordered, parked = false, attempts = 0, expired_leases = 0, crashes = 0,
                 -- A backoff ends, but not a producer's delay.
                 available_at = CASE WHEN o.status = 'pending' AND o.last_error IS NOT NULL THEN now()
                                     ELSE greatest(o.available_at, now()) END,
@@ -6023,7 +5871,7 @@ BEGIN
         VALUES (operator_name, 'replace', 'message', was.id::text, fixed.aggregate_id, why,
                 jsonb_build_object(
                     'status', was.status, 'attempts', was.attempts, 'last_error', was.last_error,
-                    'died_at', was.died_at, 'size_bytes', was.size_bytes,
+                    'error_code', was.error_code, 'died_at', was.died_at, 'size_bytes', was.size_bytes,
                     'aggregate_type', was.aggregate_type, 'aggregate_id', was.aggregate_id,
                     'event_type', was.event_type),
                 jsonb_build_object(
@@ -6176,6 +6024,7 @@ BEGIN
     NEW.attempts := greatest(OLD.attempts - 1, 0);
     NEW.last_error := 'handler failed: NotApplied: the handler reported success, but did not commit '
                       'outbox_apply';
+    NEW.error_code := 'handler_failed';
     NEW.done_at := NULL;
     NEW.queue := NULL;
     RETURN NEW;
@@ -7485,6 +7334,33 @@ BEGIN
 END
 $function$;
 
+--- function outbox_update_key(bigint)
+CREATE OR REPLACE FUNCTION outbox_update_key(wanted bigint)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    audited record;
+    kept record;
+BEGIN
+    -- With the lock, the next statements see every earlier action on this message.
+    PERFORM FROM outbox AS o WHERE o.id = wanted FOR UPDATE;
+
+    SELECT count(*) FILTER (WHERE a.action IN ('retry', 'replace')) AS revisions,
+           count(*) FILTER (WHERE a.action = 'reapply') AS reapplications
+    INTO audited FROM outbox_audit AS a WHERE a.kind = 'message' AND a.name = wanted::text;
+
+    SELECT r.former_id, r.key_revision INTO kept FROM outbox_reordered AS r
+    WHERE r.message_id = wanted AND r.key_revision IS NOT NULL AND audited.revisions = 0;
+
+    UPDATE outbox AS o
+    SET key_id = kept.former_id,
+        revision = coalesce(kept.key_revision, audited.revisions),
+        reapplications = audited.reapplications
+    WHERE o.id = wanted;
+END
+$function$;
+
 --- function outbox_wake()
 CREATE OR REPLACE FUNCTION outbox_wake()
  RETURNS trigger
@@ -7492,10 +7368,6 @@ CREATE OR REPLACE FUNCTION outbox_wake()
  SECURITY DEFINER
  SET search_path TO :"schema", 'pg_temp'
 AS $function$
-DECLARE
-    -- Versions 0.1.0 and 0.2.0 listen on a shared channel, and request a notification with 1.
-    channel CONSTANT text := CASE pg_sequence_last_value('outbox_sleep')
-        WHEN 1 THEN 'outbox_enqueued' ELSE 'outbox_enqueued_' || TG_RELID::text END;
 BEGIN
     PERFORM setval('outbox_sleep', 1, false);
     -- PREPARE TRANSACTION fails after a NOTIFY. If the server allows two-phase commit, notify only
@@ -7508,7 +7380,7 @@ BEGIN
             RETURN NULL;
         END IF;
     END IF;
-    PERFORM pg_notify(channel, '');
+    PERFORM pg_notify('outbox_enqueued_' || TG_RELID::text, '');
     RETURN NULL;
 END
 $function$;
@@ -7579,10 +7451,10 @@ CREATE OR REPLACE FUNCTION outbox_enqueue_text(aggregate_type text, aggregate_id
  LANGUAGE sql
 RETURN outbox_enqueue(aggregate_type, aggregate_id, event_type, (payload)::jsonb, (headers)::jsonb, available_at, ordered);
 
---- trigger outbox_delete_replaced on outbox
-CREATE OR REPLACE TRIGGER outbox_delete_replaced AFTER DELETE ON outbox REFERENCING OLD TABLE AS deleted
+--- trigger outbox_delete_dependents on outbox
+CREATE OR REPLACE TRIGGER outbox_delete_dependents AFTER DELETE ON outbox REFERENCING OLD TABLE AS deleted
     FOR EACH STATEMENT
-    EXECUTE FUNCTION outbox_delete_replaced();
+    EXECUTE FUNCTION outbox_delete_dependents();
 
 --- trigger outbox_guard on outbox
 CREATE OR REPLACE TRIGGER outbox_guard BEFORE INSERT ON outbox
@@ -7649,10 +7521,10 @@ CREATE OR REPLACE TRIGGER outbox_truncate_before BEFORE TRUNCATE ON outbox
     FOR EACH STATEMENT
     EXECUTE FUNCTION outbox_truncate();
 
---- trigger outbox_truncate_replaced on outbox
-CREATE OR REPLACE TRIGGER outbox_truncate_replaced AFTER TRUNCATE ON outbox
+--- trigger outbox_truncate_dependents on outbox
+CREATE OR REPLACE TRIGGER outbox_truncate_dependents AFTER TRUNCATE ON outbox
     FOR EACH STATEMENT
-    EXECUTE FUNCTION outbox_delete_replaced();
+    EXECUTE FUNCTION outbox_delete_dependents();
 
 --- trigger outbox_unordered on outbox
 CREATE OR REPLACE TRIGGER outbox_unordered BEFORE INSERT ON outbox
@@ -7683,6 +7555,11 @@ CREATE OR REPLACE TRIGGER outbox_audit_is_unchanged BEFORE UPDATE ON outbox_audi
 CREATE OR REPLACE TRIGGER outbox_audit_keeps_source AFTER DELETE OR TRUNCATE ON outbox_audit
     FOR EACH STATEMENT
     EXECUTE FUNCTION outbox_audit_is_kept();
+
+--- trigger outbox_audit_updates_key on outbox_audit
+CREATE OR REPLACE TRIGGER outbox_audit_updates_key AFTER INSERT ON outbox_audit
+    FOR EACH ROW WHEN (new.kind = 'message'::text AND (new.action = ANY (ARRAY['retry'::text, 'replace'::text, 'reapply'::text])))
+    EXECUTE FUNCTION outbox_audit_updates_key();
 
 --- trigger outbox_record_routes on outbox_destination
 CREATE OR REPLACE TRIGGER outbox_record_routes AFTER INSERT OR UPDATE OF routes ON outbox_destination
@@ -7786,6 +7663,9 @@ REVOKE EXECUTE ON FUNCTION outbox_audit_advance_ids() FROM PUBLIC;
 --- revoke EXECUTE on outbox_audit_is_kept()
 REVOKE EXECUTE ON FUNCTION outbox_audit_is_kept() FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_audit_updates_key()
+REVOKE EXECUTE ON FUNCTION outbox_audit_updates_key() FROM PUBLIC;
+
 --- grant EXECUTE on outbox_audited_source()
 GRANT EXECUTE ON FUNCTION outbox_audited_source() TO PUBLIC;
 
@@ -7812,9 +7692,6 @@ REVOKE EXECUTE ON FUNCTION outbox_check_reader() FROM PUBLIC;
 
 --- grant EXECUTE on outbox_check_row(bigint, text, text, text, jsonb, integer, text, integer, text, text, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
 GRANT EXECUTE ON FUNCTION outbox_check_row(bigint, text, text, text, jsonb, integer, text, integer, text, text, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone) TO PUBLIC;
-
---- grant EXECUTE on outbox_check_transaction(xid8)
-GRANT EXECUTE ON FUNCTION outbox_check_transaction(xid8) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_classify(outbox_incoming)
 REVOKE EXECUTE ON FUNCTION outbox_classify(outbox_incoming) FROM PUBLIC;
@@ -7846,12 +7723,6 @@ REVOKE EXECUTE ON FUNCTION outbox_compare(bigint[], bigint[], text[]) FROM PUBLI
 --- revoke EXECUTE on outbox_compare_done(bigint)
 REVOKE EXECUTE ON FUNCTION outbox_compare_done(bigint) FROM PUBLIC;
 
---- revoke EXECUTE on outbox_compat_incoming(record)
-REVOKE EXECUTE ON FUNCTION outbox_compat_incoming(record) FROM PUBLIC;
-
---- revoke EXECUTE on outbox_compat_verdict(outbox_verdict)
-REVOKE EXECUTE ON FUNCTION outbox_compat_verdict(outbox_verdict) FROM PUBLIC;
-
 --- revoke EXECUTE on outbox_complete_rename(integer)
 REVOKE EXECUTE ON FUNCTION outbox_complete_rename(integer) FROM PUBLIC;
 
@@ -7864,14 +7735,11 @@ REVOKE EXECUTE ON FUNCTION outbox_decide_call(bigint[], bigint[], text, text, te
 --- revoke EXECUTE on outbox_declare_remote_types(text[], text[])
 REVOKE EXECUTE ON FUNCTION outbox_declare_remote_types(text[], text[]) FROM PUBLIC;
 
---- revoke EXECUTE on outbox_delete_replaced()
-REVOKE EXECUTE ON FUNCTION outbox_delete_replaced() FROM PUBLIC;
+--- revoke EXECUTE on outbox_delete_dependents()
+REVOKE EXECUTE ON FUNCTION outbox_delete_dependents() FROM PUBLIC;
 
 --- grant EXECUTE on outbox_discarded_among(text[])
 GRANT EXECUTE ON FUNCTION outbox_discarded_among(text[]) TO PUBLIC;
-
---- grant EXECUTE on outbox_dispatcher_without_debts(text)
-GRANT EXECUTE ON FUNCTION outbox_dispatcher_without_debts(text) TO PUBLIC;
 
 --- grant EXECUTE on outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
 GRANT EXECUTE ON FUNCTION outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone) TO PUBLIC;
@@ -8098,50 +7966,26 @@ REVOKE EXECUTE ON FUNCTION outbox_recall_sources(outbox_incoming[]) FROM PUBLIC;
 --- revoke EXECUTE on outbox_receive(text)
 REVOKE EXECUTE ON FUNCTION outbox_receive(text) FROM PUBLIC;
 
---- revoke EXECUTE on outbox_receive_alias(record, bigint)
-REVOKE EXECUTE ON FUNCTION outbox_receive_alias(record, bigint) FROM PUBLIC;
-
 --- revoke EXECUTE on outbox_receive_body(jsonb)
 REVOKE EXECUTE ON FUNCTION outbox_receive_body(jsonb) FROM PUBLIC;
-
---- revoke EXECUTE on outbox_receive_by_body(record, bigint)
-REVOKE EXECUTE ON FUNCTION outbox_receive_by_body(record, bigint) FROM PUBLIC;
-
---- revoke EXECUTE on outbox_receive_by_id(record, record)
-REVOKE EXECUTE ON FUNCTION outbox_receive_by_id(record, record) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_receive_event(text, text, text, text, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_receive_event(text, text, text, text, text, text) FROM PUBLIC;
 
---- revoke EXECUTE on outbox_receive_is_behind_move(record)
-REVOKE EXECUTE ON FUNCTION outbox_receive_is_behind_move(record) FROM PUBLIC;
-
 --- revoke EXECUTE on outbox_receive_json(text)
 REVOKE EXECUTE ON FUNCTION outbox_receive_json(text) FROM PUBLIC;
-
---- revoke EXECUTE on outbox_receive_kafka(record)
-REVOKE EXECUTE ON FUNCTION outbox_receive_kafka(record) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_receive_lock(boolean, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_receive_lock(boolean, boolean) FROM PUBLIC;
 
---- revoke EXECUTE on outbox_receive_may_precede(record, bigint, bigint, timestamp with time zone)
-REVOKE EXECUTE ON FUNCTION outbox_receive_may_precede(record, bigint, bigint, timestamp with time zone) FROM PUBLIC;
-
 --- revoke EXECUTE on outbox_receive_parse(text)
 REVOKE EXECUTE ON FUNCTION outbox_receive_parse(text) FROM PUBLIC;
-
---- revoke EXECUTE on outbox_receive_replay(record, bigint)
-REVOKE EXECUTE ON FUNCTION outbox_receive_replay(record, bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_receive_sources(text)
 REVOKE EXECUTE ON FUNCTION outbox_receive_sources(text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_receive_unhandled_event(text, text, text, text, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_receive_unhandled_event(text, text, text, text, text, text) FROM PUBLIC;
-
---- revoke EXECUTE on outbox_receive_verdict(record)
-REVOKE EXECUTE ON FUNCTION outbox_receive_verdict(record) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_record_cause()
 REVOKE EXECUTE ON FUNCTION outbox_record_cause() FROM PUBLIC;
@@ -8334,6 +8178,9 @@ REVOKE EXECUTE ON FUNCTION outbox_unskip(bigint, text, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_unskip_obstacle(bigint)
 REVOKE EXECUTE ON FUNCTION outbox_unskip_obstacle(bigint) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_update_key(bigint)
+REVOKE EXECUTE ON FUNCTION outbox_update_key(bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_wake()
 REVOKE EXECUTE ON FUNCTION outbox_wake() FROM PUBLIC;

@@ -33,6 +33,7 @@ pub use crate::inspect::verify::found::{
 use crate::message::{Message, MessageId, Status};
 use crate::model::check::Check;
 pub use crate::model::check::DriftFixes;
+use crate::model::error_code::ErrorCode;
 pub use crate::model::fingerprint::Fingerprint;
 pub use crate::model::outcome::Verdict;
 use crate::model::outcome::{Outcome, Patience};
@@ -98,6 +99,12 @@ impl Settlement {
     #[must_use]
     pub fn forced(self, is_forced: bool) -> Self {
         Self { is_forced, ..self }
+    }
+
+    /// With this value of `error_code`.
+    #[must_use]
+    pub fn with_error_code(self, code: &str) -> Self {
+        Self { error_code: ErrorCode::parse(Some(code)), ..self }
     }
 
     /// Under another lease.
@@ -229,6 +236,7 @@ async fn resolve_with_status(
             let replaced = replace_head(store, &mut tx, (death, status), contents, NewFields::default(), audit).await?;
             resolved.extend(matches!(replaced, Replacement::Done { .. }).then_some(death.id));
         }
+        resolved.sort_unstable();
     } else {
         resolved = resolution::write(store, &mut tx, deaths, status, answer, by, reason).await?;
     }

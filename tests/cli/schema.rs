@@ -109,7 +109,7 @@ async fn a_consumer_gets_its_table_and_function_with_and_without_an_outbox_besid
                 [before.unwrap_or_default(), "\"My consumer\".outbox_consumed".to_owned()].join(" ").trim()
             );
             let called =
-                "SELECT \"My consumer\".outbox_deduplicate('billing', 'shop-1', 'order', 'a', 1, NULL) = 'new'";
+                "SELECT \"My consumer\".outbox_deduplicate('billing', 'shop-1', 'order', 'a', 1, '{}') = 'new'";
             assert!(sqlx::query_scalar::<_, bool>(called).fetch_one(store.pool()).await.unwrap());
         }
     }

@@ -388,7 +388,8 @@ async fn kills_at_random_times_make_no_gates() {
 
     // Whether an event is in flight at two kills depends on the machine's speed, so one is a suspect already.
     supervisor.enqueue(OWN, "suspect", "healthy").await;
-    let suspect = format!("lease_version = 2, first_tried_at = now(), last_error = '{EXPIRED_TWICE}'");
+    let suspect =
+        format!("lease_version = 2, expired_leases = 2, first_tried_at = now(), last_error = '{EXPIRED_TWICE}'");
     supervisor.app.sql(&format!("UPDATE outbox SET {suspect}")).await;
     let mut sent = 1;
 
@@ -573,7 +574,8 @@ async fn a_suspect_whose_turn_comes_too_late_is_released_without_an_error() {
     supervisor.start("fixed");
     supervisor.apply_another(OWN).await;
 
-    let suspect = format!("lease_version = 2, first_tried_at = now(), last_error = '{EXPIRED_TWICE}'");
+    let suspect =
+        format!("lease_version = 2, expired_leases = 2, first_tried_at = now(), last_error = '{EXPIRED_TWICE}'");
     supervisor.app.sql(&format!("UPDATE outbox SET {suspect}, available_at = now() WHERE status = 'pending'")).await;
     eventually("all are applied", || supervisor.is_drained()).await;
     assert_ne!(supervisor.app.texts("SELECT aggregate_id FROM outbox WHERE lease_version > 3").await, [""; 0]);

@@ -47,7 +47,7 @@ async fn a_replacement_is_sent_and_keeps_old_payloads() {
         assert_eq!(rows(&store).await[0], (1, "pending".to_owned(), 0));
         let claim = internals::claim(&store, &request("w", 10)).await.unwrap().messages;
         assert_eq!((ids(&claim), claim[0].payload.as_str()), (vec![1], r#"{"n": 9007199254740993}"#));
-        let dead = Settlement::tried(&claim[0], Verdict::Dead { error: "still".into() });
+        let dead = test_support::death(&claim[0], "still".into());
         assert_eq!(internals::finalize(&store, &[dead]).await.unwrap(), [Finalized::Finalized]);
         replacement("[]", "bob", "no lines").apply(&store, 1).await.unwrap();
         assert_eq!(payload(&store, 1).await, json!([]));
@@ -61,14 +61,14 @@ async fn a_replacement_is_sent_and_keeps_old_payloads() {
         assert_eq!(replaced, [(1, r#"{"event": "first"}"#.to_owned()), (2, r#"{"n": 9007199254740993}"#.to_owned())]);
         // the record of a decision outlives a payload, so that it holds none
         let record = format!("{audit:?}");
-        assert!(!record.contains("first") && !record.contains("9007199254740993"), "{record}");
+        assert!(!record.contains(r#""event""#) && !record.contains("9007199254740993"), "{record}");
         assert_eq!(store.replaced_contents(2).await.unwrap(), []);
         assert_eq!(claimed(&store).await, [1], "the second waits still");
     }
 }
 
 #[tokio::test]
-async fn headers_are_replaced_with_or_without_the_payload_and_what_stayed_is_not_kept() {
+async fn headers_are_replaced_with_or_without_the_payload_and_the_old_contents_are_kept() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = gated(postgres, &[("a", "first"), ("b", "second")]).await;
         execute(&store, r#"UPDATE outbox SET headers = '{"a b": "c"}'"#).await;
@@ -79,13 +79,13 @@ async fn headers_are_replaced_with_or_without_the_payload_and_what_stayed_is_not
         let claim = internals::claim(&store, &request("w", 10)).await.unwrap().messages;
         let said: Vec<_> = claim.iter().map(|message| [&*message.payload, &*message.headers_json]).collect();
         assert_eq!(said, [[r#"{"event": "first"}"#, r#"{"trace": "00-abc"}"#], ["[]", "{}"]]);
-        let old = |audit_id, payload: Option<&str>| Replaced {
+        let old = |audit_id, payload: &str| Replaced {
             audit_id,
-            payload: payload.map(str::to_owned),
+            payload: Some(payload.to_owned()),
             headers: Some(r#"{"a b": "c"}"#.to_owned()),
         };
-        assert_eq!(store.replaced_contents(1).await.unwrap(), [old(1, None)]);
-        assert_eq!(store.replaced_contents(2).await.unwrap(), [old(2, Some(r#"{"event": "second"}"#))]);
+        assert_eq!(store.replaced_contents(1).await.unwrap(), [old(1, r#"{"event": "first"}"#)]);
+        assert_eq!(store.replaced_contents(2).await.unwrap(), [old(2, r#"{"event": "second"}"#)]);
     }
 }
 
@@ -102,7 +102,7 @@ async fn a_header_is_taken_out_and_the_others_stay() {
             r#"{"trace": "00-abc"}"#
         );
         let old = store.replaced_contents(1).await.unwrap().remove(0);
-        assert_eq!((old.payload, old.headers.as_deref()), (None, Some(r#"{"a b": "c", "trace": "00-abc"}"#)));
+        assert_eq!(old.headers.as_deref(), Some(r#"{"a b": "c", "trace": "00-abc"}"#));
     }
 }
 

@@ -27,7 +27,7 @@ async fn the_consumer_function_needs_only_execute() {
         run(without_inbox::SCHEMA.into()).await.unwrap();
         run(format!("CREATE ROLE {role}; GRANT USAGE ON SCHEMA billing TO {role}; SAVEPOINT s")).await.unwrap();
         run(format!("SET LOCAL search_path = public; SET LOCAL ROLE {role}")).await.unwrap();
-        let consume = "SELECT billing.outbox_deduplicate('billing', 'shop-1', 'order', 'order-1', 1, NULL)".to_owned();
+        let consume = "SELECT billing.outbox_deduplicate('billing', 'shop-1', 'order', 'order-1', 1, '{}')".to_owned();
         let denied = run(consume.clone()).await.unwrap_err().to_string();
         assert!(denied.contains("permission denied for function outbox_deduplicate"), "PostgreSQL {major}: {denied}");
         run(format!("ROLLBACK TO s; GRANT EXECUTE ON FUNCTION outbox_deduplicate TO {role}")).await.unwrap();

@@ -32,5 +32,6 @@ mod sample;
 mod sample_history;
 mod session;
 mod source;
+mod typed_state;
 mod verify;
 mod watchdog;

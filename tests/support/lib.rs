@@ -95,10 +95,22 @@ pub fn ids(messages: &[Message]) -> Vec<MessageId> {
 /// Claims the heads and lets each die with its error; returns the ids.
 pub async fn kill(store: &Store, error: impl Fn(&Message) -> String) -> Vec<MessageId> {
     let claimed = internals::claim(store, &request("killer", 10_000)).await.unwrap().messages;
-    let verdicts: Vec<_> =
-        claimed.iter().map(|message| Settlement::tried(message, Verdict::Dead { error: error(message) })).collect();
+    let verdicts: Vec<_> = claimed.iter().map(|message| death(message, error(message))).collect();
     internals::finalize(store, &verdicts).await.unwrap();
     ids(&claimed)
+}
+
+/// A death with this error, and with the code that a dispatcher stores beside such an error.
+pub fn death(message: &Message, error: String) -> Settlement {
+    let begins_with = |prefixes: &[&str]| prefixes.iter().any(|prefix| error.starts_with(prefix));
+    let code = if begins_with(&["retries exhausted", "lease expired"]) {
+        "failed"
+    } else if begins_with(&["SqsRejected", "SQS cannot take", "SQS refused"]) {
+        "rejected"
+    } else {
+        "permanent"
+    };
+    Settlement::tried(message, Verdict::Dead { error }).with_error_code(code)
 }
 
 /// The replacement of a message's payload, however that message has failed.

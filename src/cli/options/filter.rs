@@ -31,7 +31,7 @@ pub(crate) struct FilterArgs {
     /// Whose head is of this event type
     #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = Name::parse)]
     event_type: Option<Name>,
-    /// Blocked heads with this cause, dead or not: its text, or the hex key from `outbox blocked`
+    /// Blocked heads with this cause, dead or not: its text, a kind of gate, or the hex key from `outbox blocked`
     #[arg(long, help_heading = FILTERS, value_name = "CAUSE", value_parser = name)]
     cause: Option<String>,
     /// Only gates: leave out the heads that are not dead

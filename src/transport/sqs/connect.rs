@@ -120,11 +120,4 @@ mod tests {
         assert_eq!(check(here, true, url), Ok("eu-west-1".into()));
         assert_eq!(check(here, false, "http://127.0.0.1:4566/000000000000/q.fifo"), Ok("eu-west-1".into()));
     }
-
-    #[test]
-    fn an_invalid_port_matters_only_without_an_endpoint() {
-        let (here, url) = (Some("eu-west-1"), "http://sqs:port/1/q.fifo");
-        assert!(check(here, true, url).is_ok());
-        assert!(matches!(check(here, false, url), Err(SqsError::MalformedUrl { .. })));
-    }
 }

@@ -139,6 +139,7 @@ mod tests {
             ("arn:aws:sqs:us-east-1:1:orders.fifo", "does not begin with https:// or http://"),
             ("https:///1/orders.fifo", "names no host"),
             ("https://:80/1/orders.fifo", "names no host"),
+            ("http://sqs:port/1/orders.fifo", "has an invalid port"),
             ("https://sqs.us-east-1.amazonaws.com", "lacks the account or queue name"),
             ("https://sqs.us-east-1.amazonaws.com/", "lacks the account or queue name"),
             ("https://sqs.us-east-1.amazonaws.com/orders.fifo", "lacks the account or queue name"),

@@ -1,7 +1,7 @@
 //! Changes to the schema are found, and repaired where that is safe.
 
 use ordered_outbox::internals::DriftFixes;
-use ordered_outbox::{Check, State, Store};
+use ordered_outbox::{State, Store};
 use sqlx::Executor as _;
 
 use super::{run, troubles};

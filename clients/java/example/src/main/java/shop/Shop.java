@@ -15,12 +15,12 @@ class Shop {
 
     @Bean
     FlywayMigration outboxMigration() {
-        return FlywayMigration.outbox("2", "public", 63);
+        return FlywayMigration.outbox("2", "public", 66);
     }
 
     @Bean
     FlywayMigration inboxMigration() {
-        return FlywayMigration.inbox("3", "inbox", 63);
+        return FlywayMigration.inbox("3", "inbox", 66);
     }
 
     @Bean
