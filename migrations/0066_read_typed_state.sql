@@ -530,7 +530,8 @@ BEGIN
                 -- A backoff ends, but not a producer's delay.
                 available_at = CASE WHEN o.status = 'pending' AND o.last_error IS NOT NULL THEN now()
                                     ELSE greatest(o.available_at, now()) END,
-                last_error = time_error,
+                -- As after a retry, the last failure stays visible.
+                last_error = CASE WHEN o.lease_version = 0 THEN time_error ELSE o.last_error END,
                 error_code = CASE WHEN o.lease_version = 0 THEN time_code ELSE o.error_code END,
                 status = CASE WHEN time_error IS NULL THEN 'pending' ELSE o.status END,
                 died_at = CASE WHEN time_error IS NOT NULL THEN o.died_at END

@@ -18,14 +18,13 @@ const QUIET: &str = "sqlx=warn,sqlx::query=error,sqlx::postgres::notice=error,sq
 
 /// Installs the log of this process.
 pub(crate) fn init(wanted: &str, format: LogFormat) -> Result<(), BadUsage> {
-    let refused = |reason: String| {
+    let filter = directives(wanted).and_then(|directives| EnvFilter::try_new(directives).ok()).ok_or_else(|| {
         BadUsage::new(format!(
-            "log filter `{wanted}` is invalid, {reason}: use error, warn, info, debug, trace or off, or \
+            "log filter `{wanted}` is invalid: use error, warn, info, debug, trace or off, or \
              `warn,ordered_outbox=debug` to set a level per module"
         ))
-    };
-    let filter =
-        EnvFilter::try_new(directives(wanted).map_err(refused)?).map_err(|error| refused(error.to_string()))?;
+    })?;
+
     // Reporting a failed write would panic on the same closed stream, and end the task that logs.
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).log_internal_errors(false);
     if format == LogFormat::Json {
@@ -38,18 +37,18 @@ pub(crate) fn init(wanted: &str, format: LogFormat) -> Result<(), BadUsage> {
 }
 
 /// A filter for one module keeps the errors of all others.
-fn directives(wanted: &str) -> Result<String, String> {
+fn directives(wanted: &str) -> Option<String> {
     let parts: Vec<_> = entries(wanted).collect();
 
     // EnvFilter would take a misspelled level for the name of a module, and then log nothing.
     let mut level = if parts.is_empty() { LevelFilter::INFO } else { LevelFilter::ERROR };
     for word in parts.iter().filter(|part| !part.contains(['=', '['])) {
-        level = word.parse().map_err(|_| format!("`{word}` is not a log level"))?;
+        level = word.parse().ok()?;
     }
 
     // The libraries' warnings must not stay if less than warnings is wanted.
     let libraries = if level > LevelFilter::ERROR { QUIET } else { "" };
-    Ok(format!("{level},{libraries},{}", parts.join(",").replace("ordered-outbox", "ordered_outbox")))
+    Some(format!("{level},{libraries},{}", parts.join(",").replace("ordered-outbox", "ordered_outbox")))
 }
 
 #[cfg(test)]
@@ -69,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_that_is_no_level_is_refused_by_its_name() {
-        assert_eq!(directives("info,warning"), Err("`warning` is not a log level".to_owned()));
+    fn a_word_that_is_no_level_is_refused() {
+        assert_eq!(directives("info,warning"), None);
     }
 }

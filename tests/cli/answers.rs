@@ -163,7 +163,7 @@ async fn replace_reads_a_file_and_keeps_the_old_payload() {
         TIME  created        -    -                  -
         TIME  first attempt  -    -                  -
         TIME  died           -    -                  -
-        TIME  replace        ann  total was missing  dead after 1 attempt: boom, payload {"event": "a"}
+        TIME  replace        ann  total was missing  dead after 1 attempt: boom, payload {"event": "a"}, headers {}
 
         failure  at                                error
         1        TIME  boom
@@ -229,12 +229,12 @@ async fn replace_reads_headers_and_keeps_the_old_ones() {
         TIME  created        -    -       -
         TIME  first attempt  -    -       -
         TIME  died           -    -       -
-        TIME  replace        ann  x       dead after 1 attempt: SQS cannot take this message: header name "a b" holds a blank, headers {"a b": "c"}
+        TIME  replace        ann  x       dead after 1 attempt: SQS cannot take this message: header name "a b" holds a blank, payload {"event": "a"}, headers {"a b": "c"}
 
         failure  at                                error
         1        TIME  SQS cannot take this message: header name "a b" holds a blank
         exit 0
-        {"id":1,"aggregate_type":"order","aggregate_id":"order-1","event_type":"a","status":"pending","attempts":0,"created_at":"TIME","available_at":"TIME","first_tried_at":"TIME","lease_owner":null,"lease_until":null,"lease_version":1,"last_error":"SQS cannot take this message: header name \"a b\" holds a blank","died_at":null,"done_at":null,"skip_reason":null,"broker_message_id":null,"broker_sequence":null,"queue":null,"waits_behind":null,"held":null,"history":[{"id":1,"answered_at":"TIME","answered_by":"ann","login":"outbox","action":"replace","kind":"message","name":"1","aggregate_id":"order-1","reason":"x","before":{"attempts":1,"died_at":"TIME","last_error":"SQS cannot take this message: header name \"a b\" holds a blank","size_bytes":26,"status":"dead"},"after":{"attempts":0,"size_bytes":26,"status":"pending"}}],"failures":[{"number":1,"failed_at":"TIME","error_code":null,"error":"SQS cannot take this message: header name \"a b\" holds a blank"}],"replaced":[{"audit_id":1,"headers":{"a b": "c"}}],"headers":{"a-b": "c"},"payload":{"event": "a"}}
+        {"id":1,"aggregate_type":"order","aggregate_id":"order-1","event_type":"a","status":"pending","attempts":0,"created_at":"TIME","available_at":"TIME","first_tried_at":"TIME","lease_owner":null,"lease_until":null,"lease_version":1,"last_error":"SQS cannot take this message: header name \"a b\" holds a blank","died_at":null,"done_at":null,"skip_reason":null,"broker_message_id":null,"broker_sequence":null,"queue":null,"waits_behind":null,"held":null,"history":[{"id":1,"answered_at":"TIME","answered_by":"ann","login":"outbox","action":"replace","kind":"message","name":"1","aggregate_id":"order-1","reason":"x","before":{"aggregate_id":"order-1","aggregate_type":"order","attempts":1,"died_at":"TIME","error_code":"rejected","event_type":"a","last_error":"SQS cannot take this message: header name \"a b\" holds a blank","size_bytes":26,"status":"dead"},"after":{"aggregate_id":"order-1","aggregate_type":"order","attempts":0,"event_type":"a","size_bytes":26,"status":"pending"}}],"failures":[{"number":1,"failed_at":"TIME","error_code":"rejected","error":"SQS cannot take this message: header name \"a b\" holds a blank"}],"replaced":[{"audit_id":1,"payload":{"event": "a"},"headers":{"a b": "c"}}],"headers":{"a-b": "c"},"payload":{"event": "a"}}
         exit 0
         "#);
     });

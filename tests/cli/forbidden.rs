@@ -150,6 +150,13 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     outbox.payload
     outbox.headers
     outbox.done_below
+    outbox.key_id
+    outbox.revision
+    outbox.reapplications
+    outbox.expired_leases
+    outbox.crashes
+    outbox.alone_in_lease
+    outbox.stopping_in_lease
     outbox_adopt_dropped.name
     outbox_adopt_dropped.later_rows
     outbox_adopt_forwarded.row_key

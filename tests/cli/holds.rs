@@ -135,7 +135,7 @@ async fn the_record_says_who_answered_what_and_why_newest_first() {
     });
     filtered(|| {
         insta::assert_snapshot!(run(&["audit", "--aggregate", "order-1", "--json"]), @r#"
-        {"answers":[{"id":1,"answered_at":"TIME","answered_by":"ann","login":"outbox","action":"retry","kind":"message","name":"1","aggregate_id":"order-1","reason":"the queue is back","before":{"attempts":1,"died_at":"TIME","last_error":"boom","status":"dead"},"after":{"attempts":0,"status":"pending"}}],"next_before":null}
+        {"answers":[{"id":1,"answered_at":"TIME","answered_by":"ann","login":"outbox","action":"retry","kind":"message","name":"1","aggregate_id":"order-1","reason":"the queue is back","before":{"attempts":1,"died_at":"TIME","error_code":"permanent","last_error":"boom","status":"dead"},"after":{"attempts":0,"status":"pending"}}],"next_before":null}
         exit 0
         "#);
     });

@@ -107,7 +107,7 @@ async fn with_a_gate(kind: &str) -> Logins {
              INSERT INTO outbox_response SELECT id, 'refusal', 1 FROM outbox",
         ),
         "NotApplied" => (failed.to_owned(), "INSERT INTO outbox_response SELECT id, 'success' FROM outbox"),
-        "TransactionEnded" => (format!("lease_version = 1, last_error = '{kind}: it ended'"), ""),
+        "TransactionEnded" => (format!("lease_version = 1, error_code = '{kind}', last_error = 'any text'"), ""),
         _ => (format!("error_code = '{kind}', last_error = 'any text'"), ""),
     };
     let gate = format!("UPDATE outbox SET status = 'dead', died_at = now(), {columns}");

@@ -350,7 +350,7 @@ async fn the_check_misses_every_single_right_of_a_dispatcher() {
     let written = "SELECT attname::text FROM pg_attribute WHERE attrelid = 'outbox'::regclass AND attnum > 0 \
                    AND has_column_privilege('outbox', attname, 'UPDATE')";
     let written: Vec<String> = sqlx::query_scalar(written).fetch_all(store.pool()).await.unwrap();
-    assert_eq!(written.len(), 19, "{written:?}");
+    assert_eq!(written.len(), 23, "{written:?}");
     let columns = written.iter().map(|column| format!("UPDATE ({column}) ON outbox"));
     let rights = columns
         .chain(["SELECT ON outbox", "UPDATE (held_at) ON outbox_hold", "UPDATE ON outbox_sample"].map(str::to_owned))

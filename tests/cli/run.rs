@@ -119,7 +119,7 @@ fn values_that_make_no_sense_are_bad_usage() {
     exit 2
     stderr: outbox: invalid value '2' for '--database-connections <CONNECTIONS>': 2 is not in 3..=1000
     exit 2
-    stderr: outbox: log filter `ordered_outbox=loud` is invalid, `loud` is not a log level: use error, warn, info, debug, trace or off, or `warn,ordered_outbox=debug` to set a level per module
+    stderr: outbox: log filter `ordered_outbox=loud` is invalid: use error, warn, info, debug, trace or off, or `warn,ordered_outbox=debug` to set a level per module
     exit 2
     "
     );

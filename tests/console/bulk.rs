@@ -55,7 +55,7 @@ async fn it_removes_a_header() {
 #[tokio::test]
 async fn a_header_that_no_gate_has_is_rejected() {
     let it = Fixture::new(2).await;
-    sql(&it.store, r#"UPDATE outbox SET headers = '{"user agent": "1"}' WHERE id <= 2"#).await;
+    sql(&it.store, r#"UPDATE outbox SET headers = '{"user_agent": "1"}' WHERE id <= 2"#).await;
     let started = it.client.post(&it.bulk("replace").await.with("header", "user-agent")).await;
     it.client.until(started.location(), "have no header").await.lacks("to confirm");
     assert_eq!(dead(&it.store).await, [1, 2]);

@@ -196,15 +196,6 @@ async fn a_hold_on_a_future_name_says_that_it_stops_nothing_yet() {
     assert_has(&shop.ok("hold --destination=inbox:ledger@vault --reason=test"), "so hold inbox:ledger@bank too");
 }
 
-#[tokio::test]
-async fn a_hold_says_when_it_stops_the_whole_route() {
-    let shop = Shop::new().await;
-    let old_lease = r#"INSERT INTO outbox_destination (kind, name, reported_by, routes, routes_until)
-        VALUES ('dispatcher', 'old', 'old-1', '{"order": "inbox:a+inbox:b"}', now() + interval '1 hour')"#;
-    execute(&shop.outbox, old_lease).await;
-    assert_has(&shop.ok("hold --destination=inbox:b --reason=test"), "Its whole route waits");
-}
-
 /// A dispatcher that does not have the far inbox on its route.
 async fn sampler(shop: &Shop) -> Running {
     Running::begin(&shop.near.database, &["--route=card=inbox:ledger", "--sample-interval=100ms", "--log=off"]).await

@@ -88,9 +88,11 @@ async fn both_functions_store_the_same() {
     let typed = inbox.each(contents).await;
     assert_eq!(typed.len(), headers.len());
 
-    let older = include_str!("../../migrations/0040_positions.sql");
-    let older = &older[older.find("CREATE OR REPLACE FUNCTION outbox_receive(").unwrap()..];
-    inbox.sql(&format!("DROP FUNCTION outbox_store; DELETE FROM outbox; DELETE FROM outbox_received; {older}")).await;
+    let leave_only_receive = "ALTER FUNCTION outbox_store RENAME TO hidden_store;
+        DO $$ BEGIN
+            EXECUTE replace(pg_get_functiondef('outbox_receive'::regproc), 'outbox_store(', 'hidden_store(');
+        END $$";
+    inbox.sql(&format!("{leave_only_receive}; DELETE FROM outbox; DELETE FROM outbox_received")).await;
     send_again(&outbox).await;
     send(&inbox);
     assert_eq!(inbox.each(contents).await, typed);

@@ -39,11 +39,12 @@ async fn count(inbox: &Inbox, rows: &str) -> i64 {
     query.fetch_one(inbox.store.pool()).await.unwrap()
 }
 
-/// Makes a row dead with this error, as a dispatcher would.
+/// Makes a row dead with this error, as a dispatcher would. The code is the kind before its colon, if it has one.
 async fn fail(inbox: &Inbox, id: &str, error: &str) {
+    let code = error.split_once(':').map_or("permanent", |(kind, _)| kind);
     let death = format!(
         "UPDATE outbox SET status = 'dead', died_at = now(), first_tried_at = now(), attempts = 1,
-                           lease_version = lease_version + 1, last_error = '{error}'
+                           lease_version = lease_version + 1, last_error = '{error}', error_code = '{code}'
          WHERE id = {id}"
     );
     inbox.sql(&death).await;
@@ -59,7 +60,8 @@ async fn assert_refused(inbox: &Inbox, refusal: &str) {
 
     let ran = inbox.run(&format!("{RETRY_ALL} --json"));
 
-    assert_eq!((ran.code, &ran.json()["refused"][0]["refusal"]), (1, &json!(refusal)), "{ran}");
+    let late = ran.json()["refused"].as_array().unwrap().last().unwrap().clone();
+    assert_eq!((ran.code, &late["refusal"]), (1, &json!(refusal)), "{ran}");
     assert_has(&inbox.run(REORDER).stderr, "the order of its aggregate is not restored");
     assert_eq!(inbox.each("outbox").await, before);
 }

@@ -78,9 +78,7 @@ pub(crate) async fn resend_missing(producer: &Producer, report: &Report, queue: 
 
 /// Runs `retry` or `skip` once, after which `left` late messages must remain in the inbox.
 pub(crate) async fn resolve_late(inbox: &Service, action: &str, left: usize) {
-    let runbook = include_str!("../../docs/operations/repairing.md");
-    let cause = runbook.split_once("\nLATE=").unwrap().1.split_whitespace().next().unwrap();
-    let words = format!("{action} --cause {cause} --dead --include-blocked --reason late --yes");
+    let words = format!("{action} --cause LateArrival --dead --include-blocked --reason late --yes");
     succeed(&mut inbox.command(&words)).await;
     let dead = sqlx::query("SELECT FROM billing.outbox WHERE status = 'dead'");
     assert_eq!(dead.fetch_all(&inbox.pool).await.unwrap().len(), left);

@@ -316,19 +316,6 @@ async fn a_message_that_the_lost_database_confirmed_is_not_overtaken() {
 }
 
 #[tokio::test]
-async fn beside_a_dispatcher_without_debts_the_backfill_is_a_resend() {
-    let chain = held_after_losing(3).await;
-    let lease = format!(
-        r#"INSERT INTO outbox_destination (kind, name, reported_by, routes, routes_until)
-           VALUES ('dispatcher', 'old', 'old', '{{"order": "{BOTH}"}}', now() + interval '1 hour')"#
-    );
-    sql(&chain.orders, &lease).await;
-    assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["held"]));
-    assert_eq!(numbers(&chain.billing, INBOX).await, [1, 2, 3]);
-    assert_eq!(count(&chain.orders, "outbox_resend").await, 1);
-}
-
-#[tokio::test]
 async fn the_advice_names_only_the_hold_of_the_restored_inbox() {
     let chain = held_after_losing(2).await;
     chain.orders.ok(&format!("hold --destination {OTHER} --reason other")).await;

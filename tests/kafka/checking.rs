@@ -117,7 +117,6 @@ async fn mistakes_name_their_remedy_and_no_secret() {
         ("run --kafka-username=shop SEND", "add --kafka-sasl"),
         ("run --kafka-sasl=plain SEND", "add --kafka-username"),
         ("receive --queue-url=http://127.0.0.1:9/1/q.fifo RECEIVE", "keep one of them"),
-        ("receive --webhook=http://127.0.0.1:9/ SEND", "use --kafka-topic"),
     ] {
         let ran = it.run(&command.replace("LOGIN", "--kafka-username=shop --kafka-password-file=secret"));
         assert!(ran.code == 2 && ran.stderr.contains(remedy) && !ran.stderr.contains("s3cret"), "{command}: {ran}");

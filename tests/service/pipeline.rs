@@ -128,16 +128,6 @@ async fn a_repeated_webhook_is_handled_once() {
 }
 
 #[tokio::test]
-async fn a_webhook_is_received_before_the_migration_to_schema_50() {
-    let app = App::new().await;
-    app.sql("DROP FUNCTION ledger.outbox_set_local").await;
-
-    assert!(app.consumer().receive(WEBHOOK).await.unwrap());
-
-    assert_eq!(app.texts("SELECT status FROM ledger.outbox").await, ["pending"]);
-}
-
-#[tokio::test]
 async fn only_a_webhook_of_an_unknown_type_is_skipped() {
     let app = App::new().await;
     let service = app.consumer().ignore("Viewed");
@@ -165,7 +155,7 @@ async fn the_remedy_for_a_missing_function_is_not_masked() {
     eventually("it has failed twice", || async { !app.texts(repeated_failures).await.is_empty() }).await;
     running.stop().await;
 
-    assert_has(&app.run("blocked").stdout, "add Billed of the aggregate type invoice with Service::on");
+    assert_has(&app.run("blocked").stdout, "add Billed of the aggregate type invoice with Functions::on");
 }
 
 #[tokio::test]

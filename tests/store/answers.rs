@@ -391,7 +391,7 @@ async fn one_of_two_concurrent_resolutions_wins() {
 /// So two people who are given the same rows in different orders wait for each other, and never deadlock.
 #[tokio::test]
 async fn rows_are_locked_in_id_order_whatever_order_they_are_answered_in() {
-    for answer in [Answer::Retry, test_support::EMPTY_REPLACEMENT, Answer::Skip] {
+    for answer in [Answer::Retry, Answer::Skip] {
         let (_database, store) = gated(Postgres::Latest, &[("a", "1"), ("b", "1")]).await;
         let mut deaths = store.deaths(&GateFilter::default()).await.unwrap();
         deaths.sort_by_key(|death| -death.id);

@@ -182,8 +182,7 @@ async fn holds_are_listed_page_by_page_with_what_waits() {
 /// Claims and declares dead.
 async fn kill(store: &Store) {
     for message in internals::claim(store, &request("w", 100)).await.unwrap().messages {
-        let dead = Verdict::Dead { error: "broken".into() };
-        internals::finalize(store, &[Settlement::tried(&message, dead)]).await.unwrap();
+        internals::finalize(store, &[test_support::death(&message, "broken".into())]).await.unwrap();
     }
 }
 
@@ -214,7 +213,7 @@ async fn every_answer_is_on_record_with_who_what_why_before_and_after() {
                 json!([answered_by, action, kind, name, aggregate_id, reason, before, after])
             })
             .collect();
-        let dead = json!({"status": "dead", "attempts": 1, "last_error": "broken"});
+        let dead = json!({"status": "dead", "attempts": 1, "last_error": "broken", "error_code": "permanent"});
         let held = &record[1].before;
         assert_eq!((&held["held_by"], &held["reason"], &held["held"]), (&json!("ann"), &json!("wait"), &json!(true)));
         let no = json!({"held": false});

@@ -347,8 +347,8 @@ const PEOPLES: &[Guard] = &[
     Guard {
         name: "inversions",
         sql: include_str!("../../src/dispatcher/sql/inversions.sql"),
-        arguments: "GATES, 50000, 900",
-        given: GATED_HEADS,
+        arguments: "UNTOUCHED, 50000, 900",
+        given: "",
         leads: "outbox_pkey",
         others: &[],
         rows: 2_000,
@@ -525,6 +525,10 @@ impl Guard {
 
     /// How it is executed: one without arguments has no parentheses.
     fn call(&self, arguments: &str) -> String {
+        // No guard updates these 1,000 rows, so none leaves dead versions that would count as this one's reads.
+        let untouched: Vec<_> = (49_001..=50_000).map(|id| id.to_string()).collect();
+        let arguments = arguments.replace("UNTOUCHED", &format!("'{{{}}}'", untouched.join(",")));
+
         if arguments.is_empty() { self.name.to_owned() } else { format!("{} ({arguments})", self.name) }
     }
 

@@ -175,7 +175,7 @@ BEGIN
         (63, 'refusals', 'bce2db93ed674b74d3327be65f99c6129c4d216b8631a059244a414f1230be287cd73a79a398b1c8d980c55a324bd212'),
         (64, 'typed state', '9b555afd41ac3b44bc275bacad4f9bf74248fc5b61b9f71eff8c8e1dc88f73a6919011d5710e5e57554cd2fa6d393301'),
         (65, 'fill typed state', '6ffab7ec2c69dd620bfc5e88b3a9733a1ae61645e45b2c2485a568a05e4640edda4f994a23a91d29ca311ceba401c850'),
-        (66, 'read typed state', 'bc5d8d5d9d1d1faf0cffc9fa31cd169e7949e61103240dc682fb797b7f97dd28fc3c5f9823fe448c08b85bbe3b4d41b9')
+        (66, 'read typed state', '5a13ef10ba9cd4ded704b0669d2d23c7d9f1614a0f4044d5e179e27d409609668c71de14f9c271d09d0f03ada20e61e9')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -19064,7 +19064,7 @@ WHERE o.status = 'dead' AND coalesce(a.lease_version, -1) IN (o.lease_version, -
 ON CONFLICT DO NOTHING;
 $outbox_sql$),
 
-(66, 'read typed state', 'bc5d8d5d9d1d1faf0cffc9fa31cd169e7949e61103240dc682fb797b7f97dd28fc3c5f9823fe448c08b85bbe3b4d41b9',
+(66, 'read typed state', '5a13ef10ba9cd4ded704b0669d2d23c7d9f1614a0f4044d5e179e27d409609668c71de14f9c271d09d0f03ada20e61e9',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 66;',
 $outbox_sql$-- Functions read the typed columns, and what served only programs older than 0.9.0 goes. It locks no table of messages.
 
@@ -19598,7 +19598,8 @@ BEGIN
                 -- A backoff ends, but not a producer's delay.
                 available_at = CASE WHEN o.status = 'pending' AND o.last_error IS NOT NULL THEN now()
                                     ELSE greatest(o.available_at, now()) END,
-                last_error = time_error,
+                -- As after a retry, the last failure stays visible.
+                last_error = CASE WHEN o.lease_version = 0 THEN time_error ELSE o.last_error END,
                 error_code = CASE WHEN o.lease_version = 0 THEN time_code ELSE o.error_code END,
                 status = CASE WHEN time_error IS NULL THEN 'pending' ELSE o.status END,
                 died_at = CASE WHEN time_error IS NOT NULL THEN o.died_at END

@@ -8,7 +8,8 @@ SELECT d.id AS "id!",
                 AND (w.aggregate_id, w.id) <= (d.aggregate_id, 9223372036854775807::bigint)
                 AND w.status IN ('pending', 'processing', 'dead')
               ORDER BY w.aggregate_id, w.id
-              LIMIT $2::bigint) AS few) AS "waiting!",
+              -- The planner cannot see this limit. Otherwise, without statistics, it would sort the aggregate.
+              LIMIT (SELECT $2::bigint)) AS few) AS "waiting!",
        (SELECT greatest(extract(epoch FROM now() - next.due_at), 0)::double precision
         FROM (SELECT outbox_due_at(w.created_at, w.scheduled_at, w.available_at, w.first_tried_at) AS due_at
               FROM outbox AS w

@@ -207,7 +207,7 @@ impl Survey {
             }
             MessageStanding::Held => self.streams.entry(stream).or_default().held += 1,
             MessageStanding::LostBehindHeld if may_be_lost => {
-                self.streams.entry(stream).or_default().lost_behind_held += 1
+                self.streams.entry(stream).or_default().lost_behind_held += 1;
             }
             MessageStanding::Erased => self.streams.entry(stream).or_default().erased += 1,
             MessageStanding::Discarded => {

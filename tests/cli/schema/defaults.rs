@@ -104,7 +104,12 @@ async fn an_upgrade_keeps_producers_and_dumps_working() {
         // Internal functions, which migrations 28, 53 and 63 replace.
         let is_replaced =
             |grant: &str| ["advance_ids", "reorder_plan", "leave_route"].iter().any(|it| grant.ends_with(it));
-        let lost: Vec<_> = before.iter().filter(|it| !after.contains(it) && !is_replaced(it)).collect();
+        let functions = sqlx::query_scalar("SELECT 'EXECUTE ' || proname FROM pg_proc WHERE proname LIKE 'outbox%'");
+        let functions: Vec<String> = functions.fetch_all(hosted.store.pool()).await.unwrap();
+        let is_dropped = |grant: &String| grant.starts_with("EXECUTE") && !functions.contains(grant);
+
+        let lost: Vec<_> =
+            before.iter().filter(|it| !(after.contains(it) || is_replaced(it) || is_dropped(it))).collect();
         assert!(lost.is_empty(), "from schema {version}: {lost:?}");
         assert!(after.contains(&"SELECT outbox_received_traits".to_owned()));
         let function = "EXECUTE outbox_forget_traits".to_owned();

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ordered_outbox::Store;
 
 use super::fixture::{RELEASED, assert_clean, deliver, enqueue, run, script, succeed};
+use test_support::program::Outbox;
 use test_support::{Database, Postgres, eventually, execute, insert, make_due, migrate_to};
 
 /// Ids in order, by aggregate.
@@ -77,6 +78,8 @@ async fn produce(store: Store, aggregate: &str, is_migrated: Arc<AtomicBool>) ->
 /// The messages that a consumer does not apply, and why.
 async fn consume(database: &Database, store: &Store, messages: &[(String, i64)]) -> Vec<(i64, String)> {
     succeed(database, &["consumer", "assign", "billing", "--source=shop", "--reason=upgrade", "--by=ann"]);
+    succeed(database, &["migrate", "--consumer"]);
+
     let mut dropped = Vec::new();
     for (aggregate, id) in messages {
         let query = sqlx::query_scalar("SELECT outbox_deduplicate('billing', 'shop-' || $2, 'order', $1, $2, '{}')");
@@ -124,7 +127,10 @@ async fn upgrade_each(migrate: impl AsyncFn(&Database, &[&str])) {
 #[tokio::test(flavor = "multi_thread")]
 async fn migrate_upgrades_each_release_under_load() {
     upgrade_each(async |database, options| {
-        let ran = succeed(database, &[&["migrate"], options].concat());
+        let ran = Outbox::on(database).run(&[&["migrate"], options].concat());
+        // A consumer's migration is complete only once its marks are assigned.
+        let awaits_assignment = ran.stderr.contains("run `outbox consumer assign`");
+        assert_eq!(ran.code, i32::from(awaits_assignment), "{ran}");
         assert!(!ran.stdout.contains("repaired"), "{ran}");
     })
     .await;

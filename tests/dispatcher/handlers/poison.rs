@@ -139,7 +139,7 @@ async fn preferring_untried_messages_respects_order_and_holds() {
 
 #[tokio::test]
 async fn a_message_that_is_always_throttled_stops_no_other() {
-    for (status, error) in [(503, "HTTP 503 with Retry-After"), (429, "HTTP 429")] {
+    for status in [503, 429] {
         let scene = Scene::new(1).await;
         scene.add(1, status).await;
         let running = scene.start();
@@ -148,7 +148,7 @@ async fn a_message_that_is_always_throttled_stops_no_other() {
             scene.one_succeeds().await;
         }
         assert!(running.stop().await.outages <= 1);
-        assert_eq!(scene.store.failing().await.unwrap()[0].error, error);
+        assert_eq!(scene.store.failing().await.unwrap()[0].error, format!("HTTP {status}"));
         assert_eq!(scene.count("status = 'pending' AND attempts = 0").await, 1);
     }
 }

@@ -436,7 +436,7 @@ impl Pipeline {
             shutdown_grace: Duration::from_secs(2),
             ..DispatcherConfig::default()
         };
-        Setup::new(Host::Program, part.login.clone(), config.into())
+        Setup::new(Host::Program, part.login.clone(), config)
     }
 
     pub(super) async fn close(&self) {

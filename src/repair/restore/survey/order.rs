@@ -92,7 +92,7 @@ impl Order {
                 older.had_joined |= lacking.had_joined;
             }
             MessageStanding::Absent { .. } if !stream.has_wanted_type => {
-                _ = self.current.left_out.insert(stream.clone())
+                self.current.left_out.insert(stream.clone());
             }
             MessageStanding::Absent { .. } | MessageStanding::Held | MessageStanding::LostBehindHeld => {
                 self.note_passing(stream);
