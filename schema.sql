@@ -2086,7 +2086,8 @@ $function$;
 CREATE OR REPLACE FUNCTION outbox_called_at(wanted bigint, was_tried boolean)
  RETURNS timestamp with time zone
  LANGUAGE plpgsql
- STABLE
+ STABLE SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
 AS $function$
 DECLARE
     message record;

@@ -19,6 +19,21 @@ DROP FUNCTION outbox_receive_alias, outbox_receive_by_body, outbox_receive_by_id
     outbox_receive_kafka, outbox_receive_may_precede, outbox_receive_replay, outbox_receive_verdict,
     outbox_compat_incoming, outbox_compat_verdict, outbox_check_transaction, outbox_dispatcher_without_debts;
 
+-- Roles can have any prefix. An operator is whoever may decide on a call.
+DO $$
+DECLARE
+    grantee text;
+BEGIN
+    FOR grantee IN
+        SELECT coalesce(nullif(acl.grantee, 0)::regrole::text, 'PUBLIC')
+        FROM pg_proc AS p, aclexplode(p.proacl) AS acl
+        WHERE p.oid = 'outbox_decide_call'::regproc AND acl.grantee <> p.proowner
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_called_at TO %s', grantee);
+    END LOOP;
+END
+$$;
+
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 
 -- This function locks the message's aggregate and records the message (P10). It also makes the message
@@ -291,6 +306,47 @@ $$;
 
 COMMENT ON FUNCTION outbox_effects IS
     'For each message of an inbox: applied, waiting, unapplied, refused, unverified, resolved or purged';
+
+-- Every try may have reached the provider, unless outbox_call notes that it has not. So a kill needs no trace, and
+-- neither does a try by a function that knows nothing of that table.
+--
+-- `was_tried` says whether the message had a first try before its present lease.
+--
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_called_at(wanted bigint, was_tried boolean) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
+DECLARE
+    message record;
+    noted outbox_call;
+    called_at timestamptz;
+BEGIN
+    SELECT o.created_at, o.first_tried_at,
+           CASE WHEN o.headers ? 'outbox:source' THEN (o.headers ->> 'outbox:time')::timestamptz
+                ELSE greatest(o.created_at, o.scheduled_at) END AS enqueued_at
+    INTO message FROM outbox AS o WHERE o.id = wanted;
+
+    SELECT * INTO noted FROM outbox_call AS c WHERE c.message_id = wanted;
+    IF NOT FOUND THEN
+        called_at := least(
+            CASE WHEN was_tried THEN message.first_tried_at END,
+            (SELECT f.failed_at FROM outbox_failure AS f WHERE (f.message_id, f.number) = (wanted, 1)));
+    ELSIF outbox_failed_tries(wanted) > noted.noted_tries THEN
+        called_at := coalesce(noted.called_at, noted.noted_at);
+    ELSE
+        called_at := noted.called_at;
+    END IF;
+
+    -- Lost commits may have held a try. It began after the backup, and after the message was enqueued.
+    RETURN coalesce(called_at, (
+        SELECT min(greatest(r.backup_time, message.enqueued_at))
+        FROM outbox_restore AS r
+        WHERE message.enqueued_at < r.noted_at AND message.created_at <= r.arrives_until
+          AND r.noted_at > coalesce(noted.noted_at, '-infinity')));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_called_at IS
+    'Internal: when the first call of a message began that may have reached its provider, or NULL';
 
 -- The lock keeps outbox_end_catch_up from clearing the mark before the caller's debts are visible.
 --
@@ -827,9 +883,10 @@ DECLARE
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     created CONSTANT name[] := '{}';
     replaced CONSTANT name[] := '{
-        outbox_apply, outbox_compare_done, outbox_effects, outbox_fall_behind, outbox_held_routes,
-        outbox_oldest_program, outbox_protect_gate, outbox_record_routes, outbox_refused_gates,
-        outbox_reorder, outbox_reorder_obstacle, outbox_reorder_plan, outbox_repair, outbox_wake}';
+        outbox_apply, outbox_called_at, outbox_compare_done, outbox_effects, outbox_fall_behind,
+        outbox_held_routes, outbox_oldest_program, outbox_protect_gate, outbox_record_routes,
+        outbox_refused_gates, outbox_reorder, outbox_reorder_obstacle, outbox_reorder_plan,
+        outbox_repair, outbox_wake}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP

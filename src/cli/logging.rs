@@ -46,6 +46,12 @@ fn directives(wanted: &str) -> Option<String> {
         level = word.parse().ok()?;
     }
 
+    // The same would happen to two directives that lack their comma.
+    let mut targets = parts.iter().filter_map(|part| part.split(['=', '[']).next());
+    if targets.any(|target| target.contains([' ', ';'])) {
+        return None;
+    }
+
     // The libraries' warnings must not stay if less than warnings is wanted.
     let libraries = if level > LevelFilter::ERROR { QUIET } else { "" };
     Some(format!("{level},{libraries},{}", parts.join(",").replace("ordered-outbox", "ordered_outbox")))
@@ -69,6 +75,8 @@ mod tests {
 
     #[test]
     fn a_word_that_is_no_level_is_refused() {
-        assert_eq!(directives("info,warning"), None);
+        for wanted in ["info,warning", "info ordered_outbox=debug", "info;sqlx=warn"] {
+            assert_eq!(directives(wanted), None, "{wanted}");
+        }
     }
 }

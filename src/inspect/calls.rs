@@ -47,6 +47,16 @@ pub(crate) async fn of(store: &Store, ids: &[MessageId]) -> Result<BTreeMap<Mess
     Ok(calls)
 }
 
+/// Those of these messages whose call may have been executed, as after a timeout. It needs the operator role.
+pub(crate) async fn unconfirmed(store: &Store, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+    let mut found = Vec::new();
+    for ids in ids.chunks(PAGE) {
+        let query = sqlx::query_file_scalar!("src/inspect/sql/calls_unconfirmed.sql", ids);
+        found.extend(query.fetch_all(store.executor()).await.map_err(failed("read the messages' calls"))?);
+    }
+    Ok(found)
+}
+
 /// The stored result of a message's call, as JSON. Like a payload, it needs the operator role.
 #[cfg(feature = "cli")]
 pub(crate) async fn result(store: &Store, id: MessageId) -> Result<Option<String>, StoreError> {

@@ -14,6 +14,8 @@ pub(crate) struct Surroundings {
     pub(crate) has_outbox: bool,
     /// Other schemas that have one.
     pub(crate) others: Vec<String>,
+    /// Other schemas that have an inbox.
+    pub(crate) inboxes: Vec<String>,
     /// Whether it has a table or view named `outbox` that no migration of this program made.
     pub(crate) has_foreign_table: bool,
 }
@@ -34,14 +36,21 @@ impl Surroundings {
         let schema =
             self.schema.as_deref().map_or("any schema of search_path".to_owned(), |name| format!("schema {name}"));
         let nothing = format!("database {} has no outbox in {schema}", self.database);
-        match &self.others[..] {
-            _ if self.has_outbox => None,
-            [] => Some(format!("{nothing}: run `outbox migrate` first")),
+        let remedy = match (&self.others[..], &self.inboxes[..]) {
+            _ if self.has_outbox => return None,
+            ([], []) => ": run `outbox migrate` first".to_owned(),
             // `outbox.toml` has named this schema, so no other can be meant.
-            _ if scope::current().is_some() => Some(format!("{nothing}: run `outbox migrate` first")),
-            [other] => Some(format!("{nothing}, but schema {other} has one: use --schema={other:?}")),
-            others => Some(format!("{nothing}, but schemas {} have one: select one with --schema", others.join(", "))),
-        }
+            _ if scope::current().is_some() => ": run `outbox migrate` first".to_owned(),
+            ([], inboxes) => {
+                format!(": select an inbox ({}) with --schema, or run `outbox migrate` first", inboxes.join(", "))
+            }
+            ([other], []) => format!(", but schema {other} has one: use --schema={other:?}"),
+            (others, []) => format!(", but schemas {} have one: select one with --schema", others.join(", ")),
+            (others, inboxes) => {
+                format!(": select an outbox ({}) or an inbox ({}) with --schema", others.join(", "), inboxes.join(", "))
+            }
+        };
+        Some(nothing + &remedy)
     }
 }
 
@@ -81,7 +90,8 @@ mod tests {
         let finding = |has_outbox, others: &[&str]| {
             let others = others.iter().map(|other| (*other).to_owned()).collect();
             let (database, schema) = ("shop".to_owned(), Some("public".to_owned()));
-            Surroundings { database, schema, has_outbox, others, has_foreign_table: false }.missing()
+            Surroundings { database, schema, has_outbox, others, inboxes: Vec::new(), has_foreign_table: false }
+                .missing()
         };
         assert_eq!(finding(true, &["app"]), None);
         insta::assert_snapshot!([finding(false, &[]), finding(false, &["app"]), finding(false, &["a", "b"])].map(Option::unwrap).join("\n"), @r#"
@@ -89,5 +99,17 @@ mod tests {
         database shop has no outbox in schema public, but schema app has one: use --schema="app"
         database shop has no outbox in schema public, but schemas a, b have one: select one with --schema
         "#);
+    }
+
+    #[test]
+    fn a_mistyped_schema_is_told_of_the_inboxes() {
+        let finding = |others: Vec<String>| {
+            let (database, schema, inboxes) = ("shop".to_owned(), Some("inbx".to_owned()), vec!["inbox".to_owned()]);
+            Surroundings { database, schema, has_outbox: false, others, inboxes, has_foreign_table: false }.missing()
+        };
+        insta::assert_snapshot!([finding(vec![]), finding(vec!["app".to_owned()])].map(Option::unwrap).join("\n"), @r"
+        database shop has no outbox in schema inbx: select an inbox (inbox) with --schema, or run `outbox migrate` first
+        database shop has no outbox in schema inbx: select an outbox (app) or an inbox (inbox) with --schema
+        ");
     }
 }

@@ -198,8 +198,8 @@ const ESCAPED_CONTENT: Guidance = Guidance {
 const CRASHED: Guidance = Guidance {
     code: "Crashed",
     guards_promise: false,
-    meaning: "The application's process died three times while only this message's Rust function was running, \
-              and other messages succeeded in between.",
+    meaning: "The application's process died five times, the last three while only this message's Rust function \
+              was running, and other messages succeeded in between.",
     check: "Find out how the process ended. After a stack overflow, an abort or a lack of memory, fix the \
             function. If it was killed from outside, stop those kills.",
     retry: "A retry calls the function again, so without a fix the process crashes another five times.",

@@ -12,6 +12,9 @@ use crate::store::{Store, StoreError, failed};
 const KEY_EXPIRED: &str = "the provider may have executed its call, and forgotten the idempotency key. Look it up \
                            there. If it was executed, retry it with --result-file, and otherwise add --not-executed";
 
+const UNCONFIRMED: &str = "the provider may have executed its call with the old contents, as after a timeout. Look it \
+                           up there. If it was executed, retry it unchanged, and otherwise add --not-executed";
+
 const UNDECIDED_RESULT: &str = "its call to the provider has succeeded. Add --keep-result to run only the second step \
                                 with that result, or --discard-result to delete the result and call again, which can \
                                 charge twice";
@@ -112,7 +115,12 @@ pub(super) async fn refusals(
         _ => None,
     };
     let calls = calls::of(store, ids).await?;
-    let mut refusals: Vec<_> = calls.into_iter().filter_map(|(id, call)| Some((id, reason(call)?))).collect();
+    let mut refusals: Vec<_> = calls.iter().filter_map(|(id, call)| Some((*id, reason(*call)?))).collect();
+
+    if resolution != Answer::Retry && !says_whether_executed {
+        let unconfirmed = calls::unconfirmed(store, ids).await?;
+        refusals.extend(unconfirmed.into_iter().filter(|id| !calls.contains_key(id)).map(|id| (id, UNCONFIRMED)));
+    }
 
     if says_whether_executed {
         let query = sqlx::query_file_scalar!("src/operator/sql/without_call.sql", ids);

@@ -259,14 +259,14 @@ GRANT EXECUTE ON FUNCTION outbox_accept_server, outbox_admit, outbox_admit_servi
     outbox_suspend_consumer, outbox_unapplied, outbox_unhandled_among, outbox_unskip_obstacle TO
     outbox_dispatcher;
 GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_admit, outbox_aggregate_is_owed,
-    outbox_apply_again, outbox_apply_lock, outbox_begin_restore, outbox_confirm_original,
-    outbox_decide_call, outbox_effects, outbox_end_restore, outbox_erase, outbox_intact_since,
-    outbox_lease_schedule, outbox_list_debts, outbox_owe, outbox_owed, outbox_raise_ids,
-    outbox_record_reconciliation, outbox_recover, outbox_refused_gates, outbox_remove_consumer,
-    outbox_rename_consumer, outbox_reorder, outbox_repair, outbox_requires_apply,
-    outbox_resend_copy, outbox_resend_obstacle, outbox_save_schedule, outbox_stop_waiting,
-    outbox_unapplied, outbox_unhandled_among, outbox_unskip, outbox_unskip_obstacle,
-    outbox_with_cause TO outbox_operator;
+    outbox_apply_again, outbox_apply_lock, outbox_begin_restore, outbox_called_at,
+    outbox_confirm_original, outbox_decide_call, outbox_effects, outbox_end_restore, outbox_erase,
+    outbox_intact_since, outbox_lease_schedule, outbox_list_debts, outbox_owe, outbox_owed,
+    outbox_raise_ids, outbox_record_reconciliation, outbox_recover, outbox_refused_gates,
+    outbox_remove_consumer, outbox_rename_consumer, outbox_reorder, outbox_repair,
+    outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle, outbox_save_schedule,
+    outbox_stop_waiting, outbox_unapplied, outbox_unhandled_among, outbox_unskip,
+    outbox_unskip_obstacle, outbox_with_cause TO outbox_operator;
 GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_effects, outbox_lease_schedule, outbox_owed,
     outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply, outbox_save_schedule,
     outbox_unapplied, outbox_unhandled_among, outbox_unskip_obstacle TO outbox_reader;

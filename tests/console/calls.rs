@@ -34,6 +34,20 @@ async fn a_replacement_asks_what_becomes_of_the_result() {
 }
 
 #[tokio::test]
+async fn a_replacement_of_an_unconfirmed_call_needs_the_word_that_it_was_not_executed() {
+    let it = called("false, NULL, NULL").await;
+    sql(&it.store, "UPDATE outbox_failure SET error_code = 'failed'").await;
+    let edited = it.editor(MESSAGE).await.with("payload", r#"{"cents": 2}"#);
+
+    let refused = it.client.post(&edited).await;
+    refused.has("Not replaced").has("The provider has executed none of its calls");
+
+    let review = it.client.post(&edited.with("call", "not-executed")).await;
+    it.client.post(&review.form("/message/replace").with("call", "not-executed")).await.is(303);
+    assert_eq!(dead(&it.store).await, [0; 0]);
+}
+
+#[tokio::test]
 async fn a_replacement_keeps_or_discards_the_result_as_chosen() {
     for (choice, result) in [("keep-result", r#""txn-7""#), ("discard-result", "none")] {
         let it = answered().await;

@@ -308,7 +308,7 @@ async fn a_received_event_that_overflows_the_stack_is_a_gate_that_says_why() {
 
     let id = supervisor.each(INBOX, "bad", "id").await.remove(0);
     let shown = supervisor.app.run(&format!("show row:{id} --schema=ledger"));
-    assert_has(&shown, "Crashed: the process died three times while only this message's function was running");
+    assert_has(&shown, "Crashed: the process died five times, the last three while only this message's function");
     assert_has(&shown, "without a fix the process crashes another five times");
     assert_eq!(supervisor.app.run("blocked --dead --schema=ledger --json").json()["blocked"][0]["kind"], "Crashed");
     assert_has(&supervisor.log(), &format!(r#"message.id={id} aggregate.id="bad" event.type="Billed" deaths=2"#));

@@ -125,3 +125,17 @@ async fn the_upgrade_waits_for_a_dispatcher_that_would_overtake_debts() {
     run(&store, "UPDATE outbox_destination SET routes_until = now()").await;
     store.migrate().await.unwrap();
 }
+
+#[tokio::test]
+async fn only_a_head_is_listed_as_failing() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    test_support::seed(&store, &[("gated", "1"), ("gated", "2"), ("failing", "1"), ("failing", "2")]).await;
+    let fail_all = "UPDATE outbox SET first_tried_at = now(), error_code = 'handler_failed', last_error = 'any text',
+                    status = CASE id WHEN 1 THEN 'dead' ELSE 'pending' END";
+    test_support::execute(&store, fail_all).await;
+
+    let failing: Vec<_> = store.failing().await.unwrap().iter().map(|head| head.id).collect();
+
+    assert_eq!(failing, [3]);
+}

@@ -175,7 +175,7 @@ BEGIN
         (63, 'refusals', 'bce2db93ed674b74d3327be65f99c6129c4d216b8631a059244a414f1230be287cd73a79a398b1c8d980c55a324bd212'),
         (64, 'typed state', '9b555afd41ac3b44bc275bacad4f9bf74248fc5b61b9f71eff8c8e1dc88f73a6919011d5710e5e57554cd2fa6d393301'),
         (65, 'fill typed state', '6ffab7ec2c69dd620bfc5e88b3a9733a1ae61645e45b2c2485a568a05e4640edda4f994a23a91d29ca311ceba401c850'),
-        (66, 'read typed state', '5a13ef10ba9cd4ded704b0669d2d23c7d9f1614a0f4044d5e179e27d409609668c71de14f9c271d09d0f03ada20e61e9')
+        (66, 'read typed state', '4bcb4fce761217d03088da37b2f5ee7ec2013f5320ed1bcf89f5721a8147c7bab03821f558e56b248c5f4ff8e79bf294')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -19097,7 +19097,7 @@ WHERE o.status = 'dead' AND coalesce(a.lease_version, -1) IN (o.lease_version, -
 ON CONFLICT DO NOTHING;
 $outbox_sql$),
 
-(66, 'read typed state', '5a13ef10ba9cd4ded704b0669d2d23c7d9f1614a0f4044d5e179e27d409609668c71de14f9c271d09d0f03ada20e61e9',
+(66, 'read typed state', '4bcb4fce761217d03088da37b2f5ee7ec2013f5320ed1bcf89f5721a8147c7bab03821f558e56b248c5f4ff8e79bf294',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 66;',
 $outbox_sql$-- Functions read the typed columns, and what served only programs older than 0.9.0 goes. It locks no table of messages.
 
@@ -19119,6 +19119,21 @@ $$;
 DROP FUNCTION outbox_receive_alias, outbox_receive_by_body, outbox_receive_by_id, outbox_receive_is_behind_move,
     outbox_receive_kafka, outbox_receive_may_precede, outbox_receive_replay, outbox_receive_verdict,
     outbox_compat_incoming, outbox_compat_verdict, outbox_check_transaction, outbox_dispatcher_without_debts;
+
+-- Roles can have any prefix. An operator is whoever may decide on a call.
+DO $$
+DECLARE
+    grantee text;
+BEGIN
+    FOR grantee IN
+        SELECT coalesce(nullif(acl.grantee, 0)::regrole::text, 'PUBLIC')
+        FROM pg_proc AS p, aclexplode(p.proacl) AS acl
+        WHERE p.oid = 'outbox_decide_call'::regproc AND acl.grantee <> p.proowner
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_called_at TO %s', grantee);
+    END LOOP;
+END
+$$;
 
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 
@@ -19392,6 +19407,47 @@ $$;
 
 COMMENT ON FUNCTION outbox_effects IS
     'For each message of an inbox: applied, waiting, unapplied, refused, unverified, resolved or purged';
+
+-- Every try may have reached the provider, unless outbox_call notes that it has not. So a kill needs no trace, and
+-- neither does a try by a function that knows nothing of that table.
+--
+-- `was_tried` says whether the message had a first try before its present lease.
+--
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_called_at(wanted bigint, was_tried boolean) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
+DECLARE
+    message record;
+    noted outbox_call;
+    called_at timestamptz;
+BEGIN
+    SELECT o.created_at, o.first_tried_at,
+           CASE WHEN o.headers ? 'outbox:source' THEN (o.headers ->> 'outbox:time')::timestamptz
+                ELSE greatest(o.created_at, o.scheduled_at) END AS enqueued_at
+    INTO message FROM outbox AS o WHERE o.id = wanted;
+
+    SELECT * INTO noted FROM outbox_call AS c WHERE c.message_id = wanted;
+    IF NOT FOUND THEN
+        called_at := least(
+            CASE WHEN was_tried THEN message.first_tried_at END,
+            (SELECT f.failed_at FROM outbox_failure AS f WHERE (f.message_id, f.number) = (wanted, 1)));
+    ELSIF outbox_failed_tries(wanted) > noted.noted_tries THEN
+        called_at := coalesce(noted.called_at, noted.noted_at);
+    ELSE
+        called_at := noted.called_at;
+    END IF;
+
+    -- Lost commits may have held a try. It began after the backup, and after the message was enqueued.
+    RETURN coalesce(called_at, (
+        SELECT min(greatest(r.backup_time, message.enqueued_at))
+        FROM outbox_restore AS r
+        WHERE message.enqueued_at < r.noted_at AND message.created_at <= r.arrives_until
+          AND r.noted_at > coalesce(noted.noted_at, '-infinity')));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_called_at IS
+    'Internal: when the first call of a message began that may have reached its provider, or NULL';
 
 -- The lock keeps outbox_end_catch_up from clearing the mark before the caller's debts are visible.
 --
@@ -19928,9 +19984,10 @@ DECLARE
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     created CONSTANT name[] := '{}';
     replaced CONSTANT name[] := '{
-        outbox_apply, outbox_compare_done, outbox_effects, outbox_fall_behind, outbox_held_routes,
-        outbox_oldest_program, outbox_protect_gate, outbox_record_routes, outbox_refused_gates,
-        outbox_reorder, outbox_reorder_obstacle, outbox_reorder_plan, outbox_repair, outbox_wake}';
+        outbox_apply, outbox_called_at, outbox_compare_done, outbox_effects, outbox_fall_behind,
+        outbox_held_routes, outbox_oldest_program, outbox_protect_gate, outbox_record_routes,
+        outbox_refused_gates, outbox_reorder, outbox_reorder_obstacle, outbox_reorder_plan,
+        outbox_repair, outbox_wake}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP

@@ -3,9 +3,9 @@
 --
 -- `was_tried` says whether the message had a first try before its present lease.
 --
--- Execute: owner
+-- Execute: operator
 CREATE OR REPLACE FUNCTION outbox_called_at(wanted bigint, was_tried boolean) RETURNS timestamptz
-LANGUAGE plpgsql STABLE AS $$
+LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
 DECLARE
     message record;
     noted outbox_call;

@@ -59,7 +59,7 @@ pub(crate) struct Form {
     not_delivered: bool,
     /// The kind of gate that it overrides, if any.
     overridden: String,
-    /// What becomes of a call that has succeeded.
+    /// What the operator has decided about its call to a provider.
     call: Option<CallChoice>,
     /// Digests of the payload and headers that the editor started with.
     old_payload: String,
@@ -74,13 +74,16 @@ pub(crate) struct Form {
 enum CallChoice {
     KeepResult,
     DiscardResult,
+    NotExecuted,
 }
 
 /// The choices that only some messages need.
 #[derive(Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each shows one control")]
 struct Choices {
     is_late: bool,
     has_call_result: bool,
+    may_be_executed: bool,
     may_have_arrived: bool,
     overridable: Option<OverridableGate>,
 }
@@ -91,6 +94,8 @@ impl Choices {
         Ok(Self {
             is_late: kinds.all(id).contains(&GateKind::LateArrival),
             has_call_result: inspect::calls::of(&live.store, &[id]).await?.values().any(|call| call.has_succeeded()),
+            may_be_executed: kinds.all(id).contains(&GateKind::KeyExpired)
+                || !inspect::calls::unconfirmed(&live.store, &[id]).await?.is_empty(),
             may_have_arrived: !operator::may_have_arrived(&live.store, &[id]).await?.is_empty(),
             overridable: kinds.all(id).iter().copied().find_map(OverridableGate::of),
         })
@@ -218,6 +223,12 @@ impl Form {
                     }
                 }
                 @if choices.has_call_result { (self.call_choice()) }
+                @if choices.may_be_executed {
+                    label.choice {
+                        input type="checkbox" name="call" value="not-executed" checked[self.call == Some(CallChoice::NotExecuted)];
+                        span { "The provider has executed none of its calls (" code { "--not-executed" } ")" }
+                    }
+                }
                 (reason(&self.reason))
                 @if let Some(reviewed) = reviewed {
                     input type="hidden" name="reviewed" value=(reviewed);
@@ -322,6 +333,7 @@ async fn validate<'a>(
     let action = match form.call {
         Some(CallChoice::KeepResult) => action.deciding(CallDecision::KeepResult)?,
         Some(CallChoice::DiscardResult) => action.deciding(CallDecision::DiscardResult)?,
+        Some(CallChoice::NotExecuted) => action.deciding(CallDecision::NotExecuted)?,
         None => action,
     };
     Ok((action, seen.fence(action)?.preview(&live.store, seen.id).await?))
@@ -337,7 +349,8 @@ fn command(live: &Live, seen: &Seen, form: &Form, contents: NewContents<'_>) -> 
         .flag("not-delivered", form.not_delivered)
         .option("override", &form.overridden)
         .flag("keep-result", form.call == Some(CallChoice::KeepResult))
-        .flag("discard-result", form.call == Some(CallChoice::DiscardResult));
+        .flag("discard-result", form.call == Some(CallChoice::DiscardResult))
+        .flag("not-executed", form.call == Some(CallChoice::NotExecuted));
     let names = form.names().into_iter();
     names.fold(command, |command, (option, value)| command.option(&format!("set-{option}"), value)).reason(&form.reason)
 }

@@ -46,8 +46,8 @@ static SUSPECTS: Mutex<()> = Mutex::const_new(());
 /// A message is a suspect once so many of its leases have expired in a row.
 const SUSPECT_AFTER_EXPIRIES: i16 = 2;
 
-const CRASHED: &str = "Crashed: the process died three times while only this message's function was running, and \
-    other messages succeeded in between: look for a stack overflow, an abort or a lack of memory";
+const CRASHED: &str = "Crashed: the process died five times, the last three while only this message's function was \
+    running, and other messages succeeded in between: look for a stack overflow, an abort or a lack of memory";
 
 /// A new dispatcher calls no suspect for this long, unless it has applied a message.
 const HEAD_START: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
--- Called by inspect::failing. The oldest messages that are failing at a handler: all, or only $1.
+-- Called by inspect::failing. The oldest heads that are failing at a handler: all, or only $1.
 -- Locks nothing.
 -- Zero rows: there is none.
 WITH undelivered AS (
@@ -19,5 +19,11 @@ SELECT f.id AS "id!", f.aggregate_id AS "aggregate_id!",
        greatest(extract(epoch FROM now() - f.first_tried_at), 0)::double precision AS "age_seconds!",
        coalesce(f.last_error, '') AS "error!"
 FROM failing AS f
+-- A message that was claimed with a head that crashed has that error too, but only waits.
+WHERE NOT EXISTS (
+    SELECT FROM outbox AS e
+    WHERE (e.aggregate_id, e.id) >= (f.aggregate_id, 0::bigint) AND (e.aggregate_id, e.id) < (f.aggregate_id, f.id)
+      AND e.status IN ('pending', 'processing', 'dead')
+    OFFSET 0)
 ORDER BY f.id
 LIMIT 10

@@ -139,6 +139,36 @@ async fn a_replacement_must_keep_or_discard_the_result() {
     }
 }
 
+/// An event whose only try has had this response, and its id. No dispatcher runs any more.
+async fn tried_once(app: &App, response: Response) -> i64 {
+    let running = start(shop(app, Bank::responding(response).functions())).await;
+    let id = app.enqueue([message(CHARGE, "10")]).await[0];
+
+    has_failed(app, "public", 1).await;
+    running.stop().await;
+    id
+}
+
+// P14
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_after_an_unconfirmed_call_must_say_that_it_was_not_executed() {
+    let app = App::new().await;
+    let id = tried_once(&app, Response::Unconfirmed).await;
+
+    assert_has(&replace(&app, id, "").stderr, "the provider may have executed its call with the old contents");
+    assert_eq!(app.texts("SELECT payload #>> '{}' FROM outbox").await, ["10"]);
+
+    assert_has(&replace(&app, id, " --not-executed"), "exit 0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_after_a_refused_connection_asks_nothing_about_the_call() {
+    let app = App::new().await;
+    let id = tried_once(&app, Response::Refused).await;
+
+    assert_has(&replace(&app, id, " --not-delivered"), "exit 0");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_discarded_result_does_not_restart_the_lifetime_of_the_key() {
     let app = App::new().await;

@@ -3,8 +3,8 @@
 use std::{env, future};
 
 use ordered_outbox::service::{Event, EventType, Functions, HandlerError, Outbox, Service};
-use sqlx::postgres::PgPoolOptions;
 use sqlx::PgTransaction;
+use sqlx::postgres::PgPoolOptions;
 
 use crate::{Change, book, connect, ready};
 
