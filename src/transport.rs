@@ -246,6 +246,7 @@ impl Transports {
 
     /// The findings of `outbox check` for the routes of one kind. It sends no message.
     async fn check_kind(&self, kind: Kind, routes: &Routes, store: Option<&Store>) -> Option<Vec<Check>> {
+        #[cfg(any(feature = "sqs", feature = "sns"))]
         let (timeout, rate) = (self.publish_timeout, self.expected_rate);
         Some(match kind {
             #[cfg(feature = "sqs")]

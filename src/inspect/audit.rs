@@ -10,6 +10,7 @@ use crate::store::{Store, StoreError, failed};
 
 /// An audit log entry: one operator action.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[allow(clippy::struct_field_names, reason = "they are the columns of the audit log")]
 pub struct Answered {
     /// Increases with each entry.
     pub id: i64,

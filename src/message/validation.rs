@@ -6,7 +6,6 @@
 //! metadata".
 
 mod headers;
-#[cfg(feature = "dispatcher")]
 pub(crate) mod json;
 mod payload;
 #[cfg(feature = "dispatcher")]

@@ -11,6 +11,7 @@ pub(crate) enum Rejection {
     Preflight,
     Sqs,
     Sns,
+    #[cfg_attr(not(feature = "kafka"), allow(dead_code))]
     Kafka,
 }
 

@@ -80,7 +80,8 @@ impl Store {
     }
 
     /// As [`connect`](Self::connect), through a pooler in transaction mode (`PgBouncer`), which keeps neither prepared statements nor
-    /// settings. Each statement takes two more round trips. [`listen`](Self::listen) and [`migrate`](Self::migrate) do not work.
+    /// settings. Each statement takes two more round trips.
+    /// Notifications and [`migrate`](Self::migrate) do not work.
     ///
     /// # Errors
     /// As [`connect`](Self::connect).
