@@ -94,7 +94,11 @@ async fn gates_below_the_bound(change: &'static str) {
             assert_eq!(outbox.deliver().await, Some(bound));
         }
         execute(&outbox.store, "DELETE FROM outbox WHERE id = 2").await;
-        execute(&outbox.store, change).await;
+
+        // The order guard replaces the id that its session drew last, which may be 2 on a pooled connection.
+        let change = sqlx::AssertSqlSafe(format!("DISCARD SEQUENCES; {change}"));
+        sqlx::raw_sql(change).execute(outbox.store.pool()).await.unwrap();
+
         seed(&outbox.store, &[("a", "e")]).await;
         assert_eq!(outbox.claim().await, NONE);
         execute(&outbox.store, "UPDATE outbox SET status = 'done', done_at = now() WHERE status = 'dead'").await;

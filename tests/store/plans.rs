@@ -451,8 +451,8 @@ const PEOPLES: &[Guard] = &[
     Guard {
         name: "verify_order",
         sql: include_str!("../../src/inspect/sql/verify_order.sql"),
-        arguments: "GATES, GATES, array_fill(true, ARRAY[1000])",
-        given: GATED_HEADS,
+        arguments: "UNTOUCHED, UNTOUCHED, array_fill(true, ARRAY[1000])",
+        given: "",
         leads: "outbox_pkey",
         others: &["outbox_audit_name"],
         rows: 2_100,

@@ -57,6 +57,7 @@ pub(super) async fn book<T>(event: &Event<T>, value: &str, tx: &mut PgTransactio
 
 async fn act((): &(), event: Event<Scripted>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     let id = &event.aggregate_id;
+    let outbox = Outbox::in_schema(contract::OUTBOX_SCHEMA);
     book(&event, &event.payload.action, tx).await?;
     match event.payload.action.as_str() {
         "raise" => return Err(Boom.into()),
@@ -70,16 +71,16 @@ async fn act((): &(), event: Event<Scripted>, tx: &mut PgTransaction<'_>) -> Res
         "rollback" => drop(tx.execute("ROLLBACK").await),
         "commit" => drop(tx.execute("COMMIT").await),
         "enqueue" => {
-            Outbox::new().enqueue(tx, BOOKED.message(id, &Booked { cents: 1 })?).await?;
+            outbox.enqueue(tx, BOOKED.message(id, &Booked { cents: 1 })?).await?;
         }
         "forward" => {
             let mut message = SCRIPTED.message(id, &Scripted { action: "cause".to_owned() })?;
             for (name, value) in &event.headers {
                 message = message.header(name, value);
             }
-            Outbox::new().enqueue(tx, message).await?;
+            outbox.enqueue(tx, message).await?;
         }
-        "lose" => drop(Outbox::new().enqueue(tx, NOTED.message(id, &"a".repeat(MEBIBYTE))?).await),
+        "lose" => drop(outbox.enqueue(tx, NOTED.message(id, &"a".repeat(MEBIBYTE))?).await),
         "tenant" => {
             contract::set_tenant(tx).await?;
             book(&event, "for the tenant", tx).await?;
