@@ -28,7 +28,7 @@ const LARGEST_ROW: u32 = 4 << 20;
 const ROOM_WAIT: Duration = Duration::from_millis(10);
 
 /// Rows per claim without a backlog. A new message waits for the claim in progress, so that is short.
-const SMALL_CLAIM: u32 = 100;
+pub(super) const SMALL_CLAIM: u32 = 100;
 
 /// What the publish stage reports to the claimer.
 #[derive(Clone, Copy, Debug, Default)]

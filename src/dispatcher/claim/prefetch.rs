@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::config::dispatcher::DispatcherConfig;
+use crate::dispatcher::capacity::SMALL_CLAIM;
 use crate::dispatcher::destination::policy::{Prefetch, TypeSet};
 use crate::dispatcher::destination::retries::{EventTypes, RetryBudget};
 use crate::dispatcher::destination::{DestinationDemand, DestinationState};
@@ -128,6 +129,7 @@ impl PrefetchLimiter {
             let claimed_retries = limited.retry_lanes.get();
             let RetryBudget { excluded, admitted, rows: retry_rows } =
                 limited.target.retry_budget(claimed_retries, Instant::now());
+            let is_failing = retry_rows.is_some() || !excluded.is_empty();
             budget.excluded.retries.extend(excluded);
             if self.is_others_turn {
                 budget.excluded.retries.extend(admitted);
@@ -136,7 +138,8 @@ impl PrefetchLimiter {
                 continue;
             }
 
-            budget.limit_rows(free);
+            // Calls that fail are quick, so claims would grow, and a new message would queue behind all of theirs.
+            budget.limit_rows(if is_failing { free.min(SMALL_CLAIM as usize) } else { free });
             if let Some(rows) = retry_rows.filter(|_| !self.is_others_turn) {
                 budget.limit_rows(rows);
                 budget.is_limited_for_retries = true;
