@@ -217,6 +217,8 @@ fn certificate_remedy(problem: &str) -> &'static str {
         "; the server's certificate is X.509 version 1: issue it again with a subjectAltName"
     } else if problem.contains("CaUsedAsEndEntity") {
         "; the server's certificate is its own CA: issue it again with basicConstraints=CA:FALSE, or from a separate CA"
+    } else if problem.contains("not valid for name") {
+        "; use the host name in the server's certificate, or set sslmode=verify-ca to verify only who signed it"
     } else {
         "; use the host name in the server's certificate, and set sslrootcert to the CA that signed it"
     }

@@ -91,7 +91,8 @@ impl Wishes {
     /// Setting the mode also makes the driver forget the certificates that it has read.
     pub(super) fn apply(&self, options: PgConnectOptions) -> PgConnectOptions {
         // libpq uses no TLS on a socket.
-        let mode = if is_socket(&options) { options.get_ssl_mode() } else { self.raise(options.get_ssl_mode()) };
+        let given = options.get_ssl_mode();
+        let mode = if is_socket(&options) { given } else { self.raise(given, options.get_host()) };
         let options = options.ssl_mode(mode);
 
         match &self.default_root_certificate {
@@ -106,7 +107,11 @@ impl Wishes {
     ///
     /// With `prefer`, libpq connects without TLS if the verification fails. A root certificate that is named would
     /// then protect nothing, so here it makes TLS mandatory.
-    fn raise(&self, mode: PgSslMode) -> PgSslMode {
+    ///
+    /// The driver trusts the system's CAs beside that certificate, so only the host's name keeps out a server with a
+    /// public certificate. A certificate rarely has an address, and `verify-ca` asks not to compare the name.
+    fn raise(&self, mode: PgSslMode, host: &str) -> PgSslMode {
+        let verifying = if address(host).is_some() { PgSslMode::VerifyCa } else { PgSslMode::VerifyFull };
         let is_optional = matches!(mode, PgSslMode::Allow | PgSslMode::Prefer);
         let mode = if is_optional && self.wants_encryption { PgSslMode::Require } else { mode };
 
@@ -114,8 +119,9 @@ impl Wishes {
             _ if self.wants_authentication => PgSslMode::VerifyFull,
             PgSslMode::Disable | PgSslMode::VerifyFull => mode,
             _ if self.trusts_system() => PgSslMode::VerifyFull,
-            _ if self.root_certificate.is_some() => PgSslMode::VerifyCa,
-            PgSslMode::Require if self.default_root_certificate.is_some() => PgSslMode::VerifyCa,
+            PgSslMode::VerifyCa => mode,
+            _ if self.root_certificate.is_some() => verifying,
+            PgSslMode::Require if self.default_root_certificate.is_some() => verifying,
             _ => mode,
         }
     }
@@ -191,7 +197,11 @@ async fn is_encrypted(options: &PgConnectOptions) -> bool {
 
 /// Whether this is another machine, as far as its name shows.
 fn is_remote(host: &str) -> bool {
-    !host.trim_matches(['[', ']']).parse::<IpAddr>().map_or(host == "localhost", |address| address.is_loopback())
+    !address(host).map_or(host == "localhost", |address| address.is_loopback())
+}
+
+fn address(host: &str) -> Option<IpAddr> {
+    host.trim_matches(['[', ']']).parse().ok()
 }
 
 #[cfg(test)]
@@ -215,8 +225,8 @@ mod tests {
     fn a_root_certificate_in_the_home_folder_is_verified_only_where_tls_is_required() {
         let wishes = Wishes { default_root_certificate: Some("root.crt".into()), ..Wishes::default() };
 
-        assert!(matches!(wishes.raise(PgSslMode::Require), PgSslMode::VerifyCa));
-        assert!(matches!(wishes.raise(PgSslMode::Prefer), PgSslMode::Prefer));
+        assert!(matches!(wishes.raise(PgSslMode::Require, "10.0.0.7"), PgSslMode::VerifyCa));
+        assert!(matches!(wishes.raise(PgSslMode::Prefer, "10.0.0.7"), PgSslMode::Prefer));
     }
 
     #[test]

@@ -31,7 +31,7 @@ async fn a_server_is_believed_by_a_certificate_for_its_name_from_a_known_authori
             @r#"
         migrated the schema from version 0 to NEWEST
         exit 0
-        stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/postgres: error communicating with database: invalid peer certificate: certificate not valid for name "127.0.0.1"; certificate is only valid for DnsName("localhost"); use the host name in the server's certificate, and set sslrootcert to the CA that signed it
+        stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/postgres: error communicating with database: invalid peer certificate: certificate not valid for name "127.0.0.1"; certificate is only valid for DnsName("localhost"); use the host name in the server's certificate, or set sslmode=verify-ca to verify only who signed it
         exit 1
         stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: error communicating with database: invalid peer certificate: UnknownIssuer; use the host name in the server's certificate, and set sslrootcert to the CA that signed it
         exit 1
@@ -170,6 +170,20 @@ async fn a_named_root_certificate_is_verified_in_every_mode_also_by_address() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
+async fn a_public_certificate_for_another_host_does_not_pass_for_a_named_root_certificate() {
+    let public = Authority::new();
+    let Some(server) = TlsServer::start(&public) else { return };
+    let (system, own) = (TempFile::new(&public.pem), TempFile::new(Authority::new().pem));
+    let parameters = format!("hostaddr=127.0.0.1&sslmode=require&sslrootcert={}", own.path());
+    let url = format!("postgres://outbox:hunter2@db.invalid:{}/postgres?{parameters}", server.port);
+
+    let ran = Outbox::new().env("DATABASE_URL", &url).env("SSL_CERT_FILE", system.path()).run(&["migrate"]);
+
+    assert!(ran.code != 0 && ran.stderr.contains("or set sslmode=verify-ca"), "{ran}");
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn required_channel_binding_verifies_the_certificate_and_its_name() {
     let authority = Authority::new();
     let Some(server) = TlsServer::start(&authority) else { return };
@@ -230,7 +244,7 @@ async fn check_says_that_the_systems_authorities_are_trusted_beside_a_root_certi
     for (parameters, finding) in [
         (format!("sslmode=verify-ca&sslrootcert={}", other.path()), "a public certificate for any host"),
         (format!("sslmode=verify-full&sslrootcert={}", other.path()), "the system's CAs are trusted"),
-        (format!("sslmode=require&sslrootcert={}", other.path()), "a public certificate for any host"),
+        (format!("sslmode=require&sslrootcert={}", other.path()), "the system's CAs are trusted"),
     ] {
         let url = format!("postgres://outbox:hunter2@localhost:{}/postgres?{parameters}", server.port);
         let findings = tls_findings(&url, &system);
