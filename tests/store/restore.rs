@@ -116,10 +116,11 @@ async fn a_restore_drifts_only_by_the_privileges_that_it_omits() {
             restore(&pg_dump, options, &from, &to);
             let repairs = to.store().await.fix_drift().await.unwrap();
             assert_eq!(repairs.remaining.len(), options.len(), "{:?}", repairs.remaining);
-            for (findings, start) in [(repairs.fixed, "PUBLIC lacks"), (repairs.remaining, "every role may")] {
-                assert_eq!(findings.is_empty(), options.is_empty(), "{findings:?}");
-                assert!(findings.iter().all(|finding| finding.starts_with(start)), "{findings:?}");
-            }
+            assert!(repairs.remaining.iter().all(|it| it.starts_with("every role may execute outbox_apply")));
+
+            let is_of_privileges = |it: &String| it.starts_with("PUBLIC lacks") || it.starts_with("every role may");
+            assert_eq!(repairs.fixed.is_empty(), options.is_empty(), "{:?}", repairs.fixed);
+            assert!(repairs.fixed.iter().all(is_of_privileges), "{:?}", repairs.fixed);
         }
     }
 }

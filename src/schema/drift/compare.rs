@@ -77,6 +77,7 @@ impl Catalog {
     pub(super) fn compare(&self, expected: &[Object<'_>]) -> Vec<Drift> {
         let parents = expected.iter().filter(|it| it.parent.is_empty());
         let missing: Vec<_> = parents.filter(|it| self.definition(it).is_none()).map(|it| it.name).collect();
+        let is_inbox = self.definitions.contains_key("trigger outbox_inbox on outbox");
         let (mut drift, mut public) = (Vec::new(), Vec::new());
 
         // A missing object stands for all that belongs to it.
@@ -84,7 +85,7 @@ impl Catalog {
             match (object.kind, self.definition(object)) {
                 ("row", _) => {}
                 ("index" | "constraint", found) => drift.extend(self.index_or_constraint(object, found)),
-                ("table", Some(found)) => drift.extend(table(object, found)),
+                ("table", Some(found)) => drift.extend(table(object, found, is_inbox)),
                 ("type", Some(found)) if found != object.definition => {
                     let fault = format!("{} was changed ({})", object.title, difference(object.definition, found));
                     drift.push(Drift::manual(fault, "use ALTER TYPE to define it as in schema.sql"));
@@ -100,7 +101,10 @@ impl Catalog {
             }
         }
 
-        drift.extend(public_functions(&public));
+        let (of_applications, others): (Vec<_>, Vec<_>) =
+            public.into_iter().partition(|revoke| is_for_applications(revoke.parent));
+        drift.extend(public_functions(&of_applications));
+        drift.extend(revoke_from_public(&others));
         drift
     }
 
@@ -171,27 +175,43 @@ impl Catalog {
     }
 }
 
-/// One finding for all functions that every role may execute, since a dump without privileges
-/// opens them all. There is no fix: producers may have no other privilege than this one.
+/// Applications may have no other privilege than to execute these.
+const APPLICATION_FUNCTIONS: [&str; 7] = [
+    "outbox_apply",
+    "outbox_enqueue",
+    "outbox_enqueue_or_gate",
+    "outbox_receive",
+    "outbox_receive_event",
+    "outbox_receive_unhandled_event",
+    "outbox_start_reading",
+];
+
+fn is_for_applications(signature: &str) -> bool {
+    signature.split_once('(').is_some_and(|(name, _)| APPLICATION_FUNCTIONS.contains(&name))
+}
+
+/// There is no fix, since it could stop an application.
 fn public_functions(revokes: &[&Object<'_>]) -> Option<Drift> {
+    let remedy = format!("grant it to the roles that call it, then {}", statements(revokes));
+    (!revokes.is_empty()).then(|| Drift::manual(public_fault(revokes), remedy))
+}
+
+/// One finding for all other functions, since a dump without privileges opens them all.
+fn revoke_from_public(revokes: &[&Object<'_>]) -> Option<Drift> {
+    (!revokes.is_empty()).then(|| Drift::fixable(public_fault(revokes), statements(revokes)))
+}
+
+fn public_fault(revokes: &[&Object<'_>]) -> String {
     const MAX_LISTED: usize = 3;
-    let listed = &revokes[..revokes.len().min(MAX_LISTED)];
-    let names = listed.iter().map(|it| it.parent).collect::<Vec<_>>().join(", ");
-    match revokes.len() - listed.len() {
-        _ if revokes.is_empty() => None,
-        0 => {
-            let statements: Vec<_> = listed.iter().map(|it| one_line(it.definition)).collect();
-            Some(Drift::manual(
-                format!("every role may execute {names}"),
-                format!("grant it to the roles that call it, then {}", statements.join("; ")),
-            ))
-        }
-        more => Some(Drift::manual(
-            format!("every role may execute {names} and {more} more functions, as after a dump without privileges"),
-            "ignore this in a test database; otherwise grant them to the roles that call them, then run the REVOKE \
-             statements of schema.sql",
-        )),
+    let names = revokes.iter().take(MAX_LISTED).map(|it| it.parent).collect::<Vec<_>>().join(", ");
+    match revokes.len().saturating_sub(MAX_LISTED) {
+        0 => format!("every role may execute {names}"),
+        more => format!("every role may execute {names} and {more} more functions, as after a dump without privileges"),
     }
+}
+
+fn statements(objects: &[&Object<'_>]) -> String {
+    objects.iter().map(|it| one_line(it.definition)).collect::<Vec<_>>().join("; ")
 }
 
 /// The first line that differs. The body of a function is not quoted: it may contain a secret.
@@ -206,15 +226,16 @@ fn difference(expected: &str, found: &str) -> String {
 }
 
 /// Storage parameters, the order of columns and additional optional columns are the administrator's choice.
-fn table(expected: &Object<'_>, found: &str) -> Vec<Drift> {
+fn table(expected: &Object<'_>, found: &str, is_inbox: bool) -> Vec<Drift> {
     let table = expected.name;
     let mut drift = Vec::new();
 
     if found.starts_with("CREATE UNLOGGED") {
-        drift.push(Drift::manual(
-            format!("table {table} is unlogged, so a crash or a failover empties it"),
-            format!("ALTER TABLE {table} SET LOGGED; this locks and rewrites the table"),
-        ));
+        // An outbox is safer drained than stopped, whereas a queue keeps what an inbox does not take.
+        let severity = if is_inbox { Severity::Fatal } else { Severity::Broken };
+        let fault = format!("table {table} is unlogged, so a crash or a failover empties it");
+        let remedy = format!("ALTER TABLE {table} SET LOGGED; this locks and rewrites the table");
+        drift.push(Drift { severity, ..Drift::manual(fault, remedy) });
     }
     if found.contains("\n) PARTITION BY ") {
         let fault = format!("table {table} is partitioned, so dropping a partition can drop unsent messages");

@@ -51,6 +51,17 @@ async fn drift_fails_check_but_only_warns_a_dispatcher() {
 }
 
 #[tokio::test]
+async fn an_unlogged_inbox_does_not_start() {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    assert_eq!(Outbox::on(&database).run(&["migrate", "--inbox", "--schema=public", "--require-apply=false"]).code, 0);
+    execute(&database.store().await, "ALTER TABLE outbox SET UNLOGGED").await;
+
+    let ran = drain(&database);
+
+    assert!(ran.code == 1 && ran.stderr.contains("ALTER TABLE outbox SET LOGGED"), "{ran}");
+}
+
+#[tokio::test]
 async fn migrate_reports_what_it_repaired_and_what_remains() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;

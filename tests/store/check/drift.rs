@@ -122,6 +122,7 @@ async fn tables_are_repaired() {
         ("DROP INDEX outbox_ready, outbox_audit_name", "outbox_audit_name"),
         ("DELETE FROM outbox_sample", "row of outbox_sample"),
         ("DELETE FROM outbox_identity", "row of outbox_identity"),
+        ("GRANT EXECUTE ON FUNCTION outbox_erase TO PUBLIC", "every role may execute outbox_erase"),
         ("REVOKE ALL ON outbox_server FROM PUBLIC", "PUBLIC lacks SELECT on outbox_server"),
     ])
     .await;
