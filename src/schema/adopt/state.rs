@@ -87,18 +87,6 @@ impl Adoption {
             }
         }
 
-        if self.mapping.is_unsent_in_doubt {
-            let warning = "every new row is forwarded, even a draft, until you settle the condition with --unsent";
-            found.warnings.push(warning.to_owned());
-        } else if !self.filters_new_rows
-            && given.only.is_none()
-            && self.status_columns().iter().any(|column| read.contains(column))
-        {
-            let warning = "--unsent depends on a position, a time or another table, so it cannot keep new drafts from \
-                           being sent: give the condition on the status as --only, or add --only true";
-            found.warnings.push(warning.to_owned());
-        }
-
         let is_guessed = given.unsent.is_none() && !rivals.is_empty();
         if is_guessed && let Some(rival) = self.contradiction(tx).await? {
             found.questions.push(format!(
@@ -109,7 +97,25 @@ impl Adoption {
         } else if !self.has_history() {
             self.review_sent(tx, given, found).await?;
         }
+
+        // The answer to any other question settles the condition too.
+        if let Some(question) = self.draft_question(given, &read) {
+            found.ask_unless(self.previous.is_some() || !found.questions.is_empty(), question.to_owned());
+        }
         Ok(())
+    }
+
+    /// `read` has the columns of `--unsent`.
+    fn draft_question(&self, given: &Mapping, read: &[&Column]) -> Option<&'static str> {
+        if self.mapping.is_unsent_in_doubt {
+            return Some("every new row would be forwarded, even a draft: settle the condition with --unsent");
+        }
+
+        let reads_status = self.status_columns().iter().any(|column| read.contains(column));
+        (!self.filters_new_rows && given.only.is_none() && reads_status).then_some(
+            "--unsent depends on a position, a time or another table, so it cannot keep new drafts from being sent: \
+             give the condition on the status as --only, or add --only true",
+        )
     }
 
     async fn review_citext(&self, tx: &mut PgConnection, found: &mut Findings) -> Result<(), sqlx::Error> {

@@ -244,10 +244,8 @@ async fn citext_is_not_silently_compared_as_text() {
 }
 
 #[tokio::test]
-async fn citext_in_one_case_drops_no_new_row() {
+async fn citext_is_a_question_even_if_all_rows_have_one_case() {
     let shop = with_citext().await;
     shop.write("b").await;
-    shop.warns(BY_STATUS, &["lower(status)", "every new row is forwarded"]);
-    shop.sql(IN_CAPITALS).await;
-    assert_eq!(shop.keys().await, ["b", "a"]);
+    shop.asks(BY_STATUS, &["every new row would be forwarded"]);
 }

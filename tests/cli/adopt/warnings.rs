@@ -96,26 +96,20 @@ async fn a_status_that_agrees_with_the_timestamp_passes() {
         let shop = Shop::new(&format!("{TIMESTAMP}, status text")).await;
         let insert = "INSERT INTO events (aggregate_id, status, sent_at) VALUES";
         shop.sql(&format!("{insert} ('a', {sent}, now()), ('b', {unsent}, NULL)")).await;
-        shop.warns(&[], &["whether a row is sent (`status`, `sent_at`)"]);
+        shop.warns(&["--unsent=sent_at IS NULL"], &["whether a row is sent (`status`, `sent_at`)"]);
         assert_eq!(shop.keys().await, ["b"]);
     }
 }
 
 #[tokio::test]
-async fn a_guessed_condition_drops_no_new_row() {
+async fn a_guessed_condition_that_could_forward_a_draft_is_a_question() {
     let shop = Shop::new(&format!("{STATUS}, published_at timestamptz")).await;
-    let insert = "INSERT INTO events (aggregate_id, published_at) VALUES ('a', now())";
-    for options in [&[][..], &["--event-type=('Paid')"]] {
-        shop.warns(options, &["every new row is forwarded"]);
-        shop.sql(insert).await;
-    }
-    assert_eq!(shop.keys().await, ["a", "a"]);
+    shop.asks(&[], &["every new row would be forwarded, even a draft"]);
 }
 
 #[tokio::test]
 async fn a_settled_condition_filters_new_rows() {
     let shop = Shop::new(&format!("{STATUS}, published_at timestamptz")).await;
-    shop.adopt(&[]);
     shop.adopt(BY_STATUS);
     shop.sql("INSERT INTO events (aggregate_id, status) VALUES ('a', 'draft'), ('b', 'ready')").await;
     assert_eq!(shop.keys().await, ["b"]);
@@ -133,7 +127,9 @@ async fn a_clock_passes_if_every_row_is_due() {
     let shop = Shop::new(&format!("{STATUS}, due timestamptz DEFAULT now()")).await;
     shop.sql("INSERT INTO events (aggregate_id, status, due) VALUES ('a', 'sent', '2999-01-01')").await;
     shop.write("b").await;
-    shop.warns(&["--unsent=status = 'ready' AND due <= now()", BY_STATUS[1]], &["reads the clock", "--only true"]);
+    let options = ["--unsent=status = 'ready' AND due <= now()", BY_STATUS[1], "--only=true"];
+    shop.asks(&options[..2], &["--only true"]);
+    shop.warns(&options, &["reads the clock"]);
     shop.sql("INSERT INTO events (aggregate_id, due) VALUES ('c', '2999-01-01')").await;
     assert_eq!(shop.keys().await, ["b", "c"]);
 }
