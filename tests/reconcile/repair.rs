@@ -102,6 +102,16 @@ async fn a_topic_may_be_filtered() {
     assert_exit(&pair.reconcile(&format!("{REPAIR} --event-type Paid")), 0, "2 messages backfilled");
 }
 
+#[tokio::test]
+async fn nothing_of_a_topic_is_stored_in_an_inbox_that_may_be_behind_a_filter_on_a_header() {
+    let pair = having(&[1, 2], "sns:orders.fifo").await;
+    sql(&pair.consumer, "SELECT outbox_set_waiting(false)").await;
+
+    assert_exit(&pair.reconcile(&format!("{REPAIR} --event-type Paid")), 1, "a filter on a header or the body");
+
+    assert_eq!(received(&pair).await, [1, 2]);
+}
+
 /// The inbox has only message 3. Returns the answers that the repair offers: for a loss, and for a later start.
 async fn asked_about_older_messages() -> (Pair, [String; 2]) {
     let pair = having(&[3], "ledger.fifo").await;

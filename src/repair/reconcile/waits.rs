@@ -12,6 +12,7 @@ use super::absent;
 use super::producer::{self, Written};
 use super::server::{self, PAGE};
 use crate::message::MessageId;
+use crate::schema::waits_for_predecessors;
 use crate::store::{Store, StoreError, failed};
 use crate::transport::Kind;
 
@@ -45,6 +46,8 @@ pub(crate) struct Waits {
     queues: BTreeSet<String>,
     /// When the inbox began to read each queue.
     read_since: BTreeMap<String, DateTime<Utc>>,
+    /// The inbox has `wait-for-predecessors = false`.
+    is_off: bool,
 }
 
 impl Waits {
@@ -52,7 +55,9 @@ impl Waits {
         if !absent::is_readable(inbox).await.map_err(Consumer)? {
             return Ok(Self::default());
         }
-        let mut waits = Self { read_since: read_since(inbox).await.map_err(Consumer)?, ..Self::default() };
+        let is_waiting = waits_for_predecessors(inbox).await.map_err(failed("read the inbox's settings"));
+        let is_off = !is_waiting.map_err(Consumer)?;
+        let mut waits = Self { read_since: read_since(inbox).await.map_err(Consumer)?, is_off, ..Self::default() };
 
         let mut after = (String::new(), 0);
         loop {
@@ -86,6 +91,11 @@ impl Waits {
             self.awaited.insert(id, awaited);
         }
         Ok(())
+    }
+
+    /// Whether the inbox never waits, as behind a topic's filter on a header or the body.
+    pub(crate) const fn is_off(&self) -> bool {
+        self.is_off
     }
 
     pub(crate) const fn awaited(&self) -> &BTreeMap<MessageId, Awaited> {

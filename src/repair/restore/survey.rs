@@ -85,6 +85,8 @@ enum Verdict {
     UnknownDestination,
     /// It reads this topic, but perhaps through a filter.
     UnknownFilter,
+    /// Its filter may read a header or the body, which no answer can describe.
+    OpaqueFilter,
 }
 
 /// What only the operator can say, with the way to say it.
@@ -267,6 +269,9 @@ impl Survey {
                 return Verdict::UnknownDestination;
             }
         }
+        if self.waits.is_off() && stream.destination.starts_with("sns:") {
+            return Verdict::OpaqueFilter;
+        }
         // A filter can also read headers and bodies, so a received event type alone proves nothing.
         let is_confirmed = !aggregate_types.is_empty()
             || !event_types.is_empty()
@@ -431,7 +436,7 @@ impl Survey {
             self.gap_question(syntax, producer),
         ];
         let blocking = blocking.into_iter().flatten().map(|text| Question { text, blocks: true });
-        let others = [self.unheard(syntax), self.excluded(syntax)];
+        let others = [self.unheard(syntax), self.excluded(syntax), self.opaquely_filtered()];
         blocking.chain(others.into_iter().flatten().map(|text| Question { text, blocks: false })).collect()
     }
 
@@ -485,6 +490,16 @@ impl Survey {
         Some(format!(
             "it lacks {count} of the messages for {}, which its subscription may filter. {advice}. A filter on \
              anything but types needs `outbox resend missing`",
+            listed(streams.iter().map(|stream| &stream.destination))
+        ))
+    }
+
+    fn opaquely_filtered(&self) -> Option<String> {
+        let (streams, count) = self.lacking(Verdict::OpaqueFilter)?;
+        Some(format!(
+            "{count} of the messages for {} are left out, since an inbox that does not wait for predecessors may be \
+             behind a filter on a header or the body. Remove the filtered ones from a report of `outbox reconcile \
+             --json`, and pass it to `outbox resend missing --from`",
             listed(streams.iter().map(|stream| &stream.destination))
         ))
     }

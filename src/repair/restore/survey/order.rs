@@ -139,7 +139,7 @@ impl Survey {
                     || self.filter.since.is_some()
                     || self.had_received_by(lacking.sent_at)
             }
-            Verdict::UnknownFilter => true,
+            Verdict::UnknownFilter | Verdict::OpaqueFilter => true,
             Verdict::NotMeant | Verdict::UnknownDestination => false,
         })
     }
@@ -184,7 +184,7 @@ impl Survey {
             match self.verdict(stream) {
                 Verdict::Meant => follows_received || older.had_joined,
                 Verdict::UnknownDestination => follows_received && stream.event_type.is_none(),
-                Verdict::NotMeant | Verdict::UnknownFilter => false,
+                Verdict::NotMeant | Verdict::UnknownFilter | Verdict::OpaqueFilter => false,
             }
         };
 
