@@ -25,9 +25,8 @@ type Definition[T any] struct {
 // omitzero. A payload in which a required field is missing, null or of another type never reaches
 // the handler's function. Unknown fields are ignored.
 //
-// Enqueue accepts whatever your own types convert. It rejects only a loss by accident, such as of a
-// struct that has no exported field. The test helpers also fail if a value would arrive changed; see
-// [Definition.Inexact].
+// Enqueue rejects a payload that would arrive changed, unless the event is [Definition.Inexact]. It
+// always rejects a loss by accident, such as of a struct that has no exported field.
 //
 // Define panics if a name is empty, or if T has only unexported fields.
 func Define[T any](aggregateType, eventType string) Definition[T] {
@@ -66,8 +65,7 @@ func (d Definition[T]) OrTombstone() Definition[T] {
 }
 
 // Inexact returns the same event, for a payload that arrives changed on purpose, such as a time that
-// is written in seconds. The test helpers then do not compare its decoded value with the original.
-// It changes nothing in production.
+// is written in seconds. Enqueue then does not compare its decoded value with the original.
 func (d Definition[T]) Inexact() Definition[T] {
 	d.isInexact = true
 	return d

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/driver"
@@ -30,15 +29,6 @@ type deliverer interface {
 
 type describer interface {
 	describe(ctx context.Context, scope hook.Scope, messages []Message) (got, want []string, err error)
-}
-
-// exactArguments is stricter than production: it also rejects a value that would arrive changed.
-func (m Message) exactArguments(ctx context.Context, propagator Propagator) (arguments, error) {
-	if m.change != nil {
-		return arguments{}, fmt.Errorf("%w: %s: %v; if that is deliberate, call Inexact on the event's definition",
-			ErrInvalidMessage, m.eventType, m.change)
-	}
-	return m.arguments(ctx, propagator)
 }
 
 const testRequestSQL = `
@@ -70,7 +60,7 @@ func (in *Inbox[Tx]) deliverTwice(ctx context.Context, testTx any, message Messa
 // testRequest asks for no signature, because PostgreSQL may log a secret that is an argument.
 func (in *Inbox[Tx]) testRequest(ctx context.Context, tx Tx, message Message) (*envelope, error) {
 	query := in.db.Join(tx)
-	a, err := message.exactArguments(ctx, in.propagator)
+	a, err := message.arguments(ctx, in.propagator)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +136,7 @@ func (o *Outbox[Tx]) describe(ctx context.Context, scope hook.Scope, messages []
 	}
 	all := make([]arguments, len(messages))
 	for i, message := range messages {
-		if all[i], err = message.exactArguments(ctx, nil); err != nil {
+		if all[i], err = message.arguments(ctx, nil); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -26,8 +26,6 @@ type Message struct {
 	isUnordered bool
 	// writeOnly is the path of a value that the definition cannot decode, or empty.
 	writeOnly string
-	// change describes a value that would not arrive equal. Only the test helpers report it.
-	change error
 	// err is reported by Enqueue, so that a message can be written in its argument list.
 	err error
 }
@@ -35,15 +33,15 @@ type Message struct {
 // Message returns a message for [Outbox.Enqueue]. The aggregate id is the unit of ordering, and
 // must be unique across aggregate types: "order-42", not "42".
 //
-// The message is invalid if its JSON would lose data by accident; see [Define].
+// The message is invalid if a value would not arrive as it was passed; see [Define].
 func (d Definition[T]) Message(aggregateID string, value T, options ...Option) Message {
 	m := Message{aggregateType: d.aggregateType, aggregateID: aggregateID, eventType: d.eventType, isText: d.isText}
 	m.headers = map[string]string{}
 	if d.contentType == "" {
 		encoded, err := payload.Encode(value)
 		m.payload, m.writeOnly, m.err = encoded.JSON, encoded.WriteOnly, err
-		if !d.isInexact {
-			m.change = encoded.Change
+		if encoded.Change != nil && !d.isInexact {
+			m.err = fmt.Errorf("%w; if that is deliberate, call Inexact on the event's definition", encoded.Change)
 		}
 	} else {
 		m.isText, m.contentType = true, d.contentType

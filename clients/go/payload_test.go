@@ -23,9 +23,9 @@ var (
 	testCard = charge{"4242424242424242"}
 )
 
-func TestEnqueueAcceptsAConversion(t *testing.T) {
+func TestEnqueueAcceptsADeclaredConversion(t *testing.T) {
 	tx := outboxtest.Begin(t, pgxDB)
-	ids, err := box.Enqueue(t.Context(), tx, charged.Message(newID(), testCard))
+	ids, err := box.Enqueue(t.Context(), tx, charged.Inexact().Message(newID(), testCard))
 	must(t, err)
 	equal(t, scalar[string](t, tx, "SELECT payload ->> 'card' FROM outbox WHERE id = $1", ids[0]), "****4242")
 }
@@ -56,10 +56,9 @@ func enqueuedIn(t *testing.T, message outbox.Message) pgx.Tx {
 	return tx
 }
 
-func TestEnqueuedRejectsAConversion(t *testing.T) {
-	message, s := charged.Message(newID(), testCard), &spy{TB: t}
-	outboxtest.RequireEnqueued(s, box, enqueuedIn(t, message), message)
-	contains(t, s.failure, "payload.card does not come back equal")
+func TestEnqueueRejectsAConversion(t *testing.T) {
+	_, err := box.EnqueueWithoutTransaction(t.Context(), charged.Message(newID(), testCard))
+	fails(t, err, outbox.ErrInvalidMessage, "payload.card does not come back equal")
 }
 
 func TestEnqueuedAcceptsAnInexactEvent(t *testing.T) {

@@ -1,9 +1,6 @@
 // Package outboxtest tests producers and handlers against PostgreSQL, without the program.
 //
 // The test database needs the migrations, and the test's role must own their tables.
-//
-// Each helper fails for a message whose payload would arrive changed, unless its event is
-// [outbox.Definition.Inexact].
 package outboxtest
 
 import (

@@ -10,7 +10,7 @@ import pytest
 from pydantic.dataclasses import dataclass as pydantic_dataclass
 from support import Paid, decode
 
-from ordered_outbox import EventType, InvalidPayloadError
+from ordered_outbox import EventType, InvalidMessageError, InvalidPayloadError
 from ordered_outbox.testing import deliver
 
 
@@ -111,9 +111,10 @@ def test_an_equal_value_keeps_its_type():
     assert decode(box, '{"value": "2020-01-02"}').value == date(2020, 1, 2)
 
 
-def test_a_generated_subclass_is_reported_but_not_refused():
+def test_a_generated_subclass_is_a_conversion():
     box = box_of(Stamped, default_factory=lambda: Charge(1))
-    assert EventType("T", aggregate_type="t", payload=box)("t-1", box())._changed_field == "payload.value"
+    with pytest.raises(InvalidMessageError, match=r"payload\.value would reach .* exact=False"):
+        EventType("T", aggregate_type="t", payload=box)("t-1", box())
 
 
 @pytest.mark.parametrize(("first", "second"), [(Paid, Handwritten), (Handwritten, Paid)])

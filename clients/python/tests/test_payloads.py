@@ -378,7 +378,7 @@ def test_a_conversion_hides_no_loss():
 
 def test_an_unread_member_that_equals_its_default_is_accepted():
     box = create_model("Box", price=(ROUNDED, ...), fee=(OneWay, ...))
-    assert message_of(box(price=Decimal("1.5"), fee=OneWay()))._json == '{"price":2,"fee":{"amount":0}}'
+    assert message_of(box(price=Decimal("1.5"), fee=OneWay()), exact=False)._json == '{"price":2,"fee":{"amount":0}}'
 
 
 MOMENT = datetime(2026, 1, 2, 3, 4, 5, 678901, tzinfo=UTC)
@@ -412,40 +412,16 @@ CONVERSIONS = {
 
 @pytest.mark.parametrize(("payload", "expected"), CONVERSIONS.values(), ids=CONVERSIONS)
 def test_a_deliberate_conversion_is_enqueued(tx, payload, expected):
-    Outbox().enqueue(tx, message_of(payload))
+    Outbox().enqueue(tx, message_of(payload, exact=False))
     [(body,)] = tx.execute("SELECT payload::text FROM outbox")
     assert decode(type(payload), body).value == expected
 
 
 @pytest.mark.parametrize("name", CONVERSIONS)
-def test_deliver_reports_a_conversion(inbox, tx, name):
-    with pytest.raises(AssertionError, match=r"payload\.value\S* would reach .* exact=False") as raised:
-        deliver(inbox, tx, message_of(CONVERSIONS[name][0]))
+def test_an_undeclared_conversion_is_refused(name):
+    with pytest.raises(InvalidMessageError, match=r"payload\.value\S* would reach .* exact=False") as raised:
+        message_of(CONVERSIONS[name][0])
     assert "1999" not in str(raised.value)
-
-
-@pytest.mark.filterwarnings("error")
-@pytest.mark.parametrize("name", CONVERSIONS)
-def test_enqueue_logs_a_conversion_once_for_its_type(tx, caplog, name):
-    payload, _ = CONVERSIONS[name]
-    event_type = EventType("T", aggregate_type="t", payload=type(payload))
-    for _ in range(2):
-        Outbox().enqueue_many(tx, [event_type("t-1", payload), event_type("t-2", payload)])
-    [warning] = caplog.messages
-    assert re.match(r"in T, payload\.value\S* would reach .* exact=False", warning)
-    assert "1999" not in warning
-
-
-def test_enqueue_logs_no_declared_conversion(tx, caplog):
-    Outbox().enqueue_many(tx, [message_of(Charge(1)), message_of(ScaledByInit(1), exact=False)])
-    assert caplog.messages == []
-
-
-def test_assert_enqueued_reports_a_conversion(tx):
-    box = model_of(ROUNDED)
-    expected = message_of(box(value=2))
-    with pytest.raises(AssertionError, match="exact=False"), assert_enqueued(Outbox(), tx, expected):
-        Outbox().enqueue(tx, message_of(box(value=Decimal("1.9"))))
 
 
 def test_an_inexact_type_passes_the_test_helpers(inbox, tx):
@@ -461,7 +437,7 @@ def test_an_inexact_type_passes_the_test_helpers(inbox, tx):
 def test_the_check_takes_linear_time(hint, item):
     def calls_for(size):
         payload = model_of(hint)(value=[item(f"{number}.1") for number in range(size)])
-        event_type = EventType("T", aggregate_type="t", payload=type(payload))
+        event_type = EventType("T", aggregate_type="t", payload=type(payload), exact=False)
         with cProfile.Profile() as profile:
             event_type("t-1", payload)
         return sum(entry.callcount for entry in profile.getstats())
@@ -483,7 +459,7 @@ def test_the_check_takes_linear_time(hint, item):
     ],
 )
 def test_a_value_with_the_same_meaning_is_accepted(box, hint, value):
-    assert message_of(box(hint)(value=value))._changed_field is None
+    assert message_of(box(hint)(value=value))._json.startswith('{"value":')
 
 
 def test_a_models_other_types_are_accepted():
@@ -494,7 +470,7 @@ def test_a_models_other_types_are_accepted():
         cache: int = Field(0, exclude=True)
 
     job = Job(tags=set("abcdef"), wait=timedelta(1), data={"a": {1: {2}, "b": timedelta(1)}}, cache=1)
-    assert message_of(job)._changed_field is None
+    assert "cache" not in message_of(job)._json
 
 
 def test_a_dataclass_keeps_its_json_form():

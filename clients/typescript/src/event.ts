@@ -27,7 +27,7 @@ export interface EventDefinition<Input, Output> {
     readonly payload: StandardSchemaV1<Input, Output> | "text" | "binary";
     /** Only a binary event has one. */
     readonly contentType?: string;
-    /** False if the test helpers accept a payload that arrives with another value. */
+    /** False if a payload may arrive with another value. */
     readonly exact?: boolean;
     /** @internal */
     readonly acceptsTombstone: boolean;
@@ -77,8 +77,8 @@ export function defineEvent<Input, Output>(definition: {
     aggregateType: string;
     payload: StandardSchemaV1<Input, Output>;
     /**
-     * The test helpers fail if a payload would arrive with another value. Pass false if that is
-     * deliberate, as for a masked card number. It has no effect in production.
+     * `enqueue` fails if a payload would arrive with another value. Pass false if that is
+     * deliberate, as for a masked card number.
      */
     exact?: boolean;
 }): EventDefinition<Input, Output>;

@@ -14,7 +14,7 @@ const COERCED_NULLS = [0, 0n, false, "null", new Date(0)];
 type Expectation = [path: Path, forms: (string | undefined)[]];
 
 /**
- * The check of `enqueue`: whether the payload is invalid, or would lose a member that nobody asked to
+ * Whether the payload is invalid, or would lose a member that nobody asked to
  * drop. It accepts every conversion. Like all problems, the result has no value of the payload.
  */
 export async function lossProblem(
@@ -43,7 +43,7 @@ export async function lossProblem(
     return undefined;
 }
 
-/** The check of the test helpers: whether any value would change. An invalid payload is left to the handler. */
+/** Whether any value would change. An invalid payload is left to the handler. */
 export async function changeProblem(
     schema: StandardSchemaV1,
     payload: unknown,

@@ -77,22 +77,23 @@ function isTombstone({ event, payload }: Message): boolean {
     return event.acceptsTombstone && payload === null;
 }
 
-/** Throws unless a handler with the same definition would accept this payload, and lose nothing unasked. */
+/** Throws unless a handler with the same definition would get this payload as it was passed. */
 export async function validate(message: Message, row: Row): Promise<void> {
     const { event } = message;
     if (isTombstone(message)) {
         throw new InvalidMessageError(`${event.type}: a tombstone cannot be enqueued: pass a payload`);
     }
     if (event.payload === "text" || event.payload === "binary") return;
-    const problem = await lossProblem(event.payload, message.payload, row.payload);
-    if (problem) throw new InvalidMessageError(`${event.type}, as JSON, ${problem}`);
+    const loss = await lossProblem(event.payload, message.payload, row.payload);
+    if (loss) throw new InvalidMessageError(`${event.type}, as JSON, ${loss}`);
+    await assertExact(message, row);
 }
 
-/** For the test helpers. Throws if a handler with the same definition would get another value. */
-export async function assertExact(message: Message): Promise<void> {
+/** Throws if a handler with the same definition would get another value. */
+export async function assertExact(message: Message, row: Row): Promise<void> {
     const { event, payload } = message;
     if (event.exact === false || event.payload === "text" || event.payload === "binary" || isTombstone(message)) return;
-    const problem = await changeProblem(event.payload, payload, stringify(payload));
+    const problem = await changeProblem(event.payload, payload, row.payload);
     if (!problem) return;
     throw new InvalidMessageError(
         `${event.type}, as JSON, ${problem}. If the conversion is deliberate, define the event with exact: false`,

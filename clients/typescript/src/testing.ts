@@ -32,8 +32,6 @@ const currentObserver = shared("currentObserver", () => new AsyncLocalStorage<Ob
  * ```ts
  * assert.deepEqual(await enqueuedBy(outbox, () => pay(42)), [OrderPaid.message("order-42", { cents: 1999 })]);
  * ```
- *
- * @throws `InvalidMessageError` if a handler would get another value, unless the event has `exact: false`.
  */
 export async function enqueuedBy<Tx>(outbox: Outbox<Tx>, action: () => unknown, tx?: NoInfer<Tx>): Promise<Message[]> {
     const seen = new Map<string, { message: Message; transactionId: string }>();
@@ -58,9 +56,7 @@ WHERE $3::text = 'true' OR pg_xact_status(nullif(m.xact, '')::xid8) IS DISTINCT 
         String(tx !== undefined),
     );
     const ids = new Set(kept.flat());
-    const messages = [...seen].filter(([id]) => ids.has(id)).map(([, { message }]) => message);
-    for (const message of messages) await assertExact(message);
-    return messages;
+    return [...seen].filter(([id]) => ids.has(id)).map(([, { message }]) => message);
 }
 
 /** The options of {@link deliver}. */
@@ -123,7 +119,7 @@ async function testRequest<Tx>(
     tx: Tx | undefined,
 ): Promise<{ id: string; body: Uint8Array }> {
     const row = toRow(message, tx);
-    await assertExact(message);
+    await assertExact(message, row);
     const session = new Session(inbox.adapter, tx);
     if (tx !== undefined && !(await isInTransaction(session))) {
         throw new NoTransactionError("deliver got no open transaction: use withRollback, or omit tx to commit");

@@ -255,11 +255,9 @@ for (const [name, [schema, payload, arriving]] of Object.entries(conversions)) {
         /at payload.*exact: false$/.test(error.message) &&
         !/99/.test(error.message);
 
-    test(`enqueue accepts ${name}`, () => assert.doesNotReject(enqueue(schema, payload)));
+    test(`enqueue finds ${name}`, () => assert.rejects(enqueue(schema, payload), namesTheOption));
 
     test(`deliver finds ${name}`, () => assert.rejects(roundTrip(schema, payload), namesTheOption));
-
-    test(`enqueuedBy finds ${name}`, () => assert.rejects(listed(receiver(schema).event), namesTheOption));
 
     test(`with exact: false, enqueuedBy accepts ${name}`, async () => assert.equal((await listed(inexact)).length, 1));
 

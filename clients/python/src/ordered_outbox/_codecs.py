@@ -23,7 +23,7 @@ class Encoded(NamedTuple):
     body: str | BinaryBody | None
     """None stands for a Kafka tombstone."""
     changed_field: str | None = None
-    """The path of a field that a handler gets with another value. Only the test helpers fail for that."""
+    """The path of a field that a handler gets with another value."""
 
 
 class Codec(Protocol):

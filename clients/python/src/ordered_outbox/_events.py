@@ -32,8 +32,8 @@ class EventType(Generic[P]):
     `decode` convert, such as a Protobuf message with its `SerializeToString` and `FromString`. An
     exception from either makes the payload invalid.
 
-    If a handler would get another value than the one that was passed, `enqueue` logs one warning for
-    the type, and the test helpers fail. If the payload's type converts values on purpose, pass `exact=False`.
+    A payload is invalid if a handler would get another value than the one that was passed. If its type
+    converts values on purpose, pass `exact=False`.
     """
 
     def __init__(
@@ -53,7 +53,6 @@ class EventType(Generic[P]):
         self._codec = codec_for(payload, content_type, encode, decode)
         self._accepts_tombstone = False
         self._exact = exact
-        self._has_warned = False
 
     def __call__(
         self,
@@ -76,6 +75,12 @@ class EventType(Generic[P]):
             body, changed_field = self._write(payload)
         except PayloadError as problem:
             raise InvalidMessageError(f"invalid {self.name}: {problem}") from None
+        if changed_field and self._exact:
+            raise InvalidMessageError(
+                f"invalid {self.name}: {changed_field} would reach the handler with another value: use a type that "
+                "is read as it is written. If the conversion is deliberate, define the EventType with exact=False"
+            )
+
         stored, markers = self._stored(body)
         return Message(
             self,
@@ -86,7 +91,6 @@ class EventType(Generic[P]):
             _available_at=available_at,
             _ordered=ordered,
             _is_tombstone=body is None,
-            _changed_field=changed_field if self._exact else None,
         )
 
     def or_tombstone(self) -> "EventType[P | None]":
@@ -172,13 +176,6 @@ class Message:
     _available_at: datetime | None = field(repr=False)
     _ordered: bool = field(repr=False)
     _is_tombstone: bool = field(repr=False)
-    _changed_field: str | None = field(repr=False)
-
-    def _describe_change(self) -> str:
-        return (
-            f"in {self.type.name}, {self._changed_field} would reach the handler with another value: use a type "
-            "that is read as it is written. If the conversion is deliberate, define the EventType with exact=False"
-        )
 
 
 @dataclass(frozen=True, kw_only=True)

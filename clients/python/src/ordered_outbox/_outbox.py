@@ -1,7 +1,6 @@
 """Writes messages in the caller's transaction."""
 
 import json
-import logging
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import nullcontext, suppress
 from datetime import timedelta
@@ -17,8 +16,6 @@ from ._events import Message
 from ._schema import Schema
 from ._tracing import handled_event, headers_with_trace
 from ._writes import Enqueued, recordings
-
-log = logging.getLogger("ordered_outbox")
 
 # The sort locks aggregates in one order, so that two batches cannot deadlock. The subquery runs once,
 # before the first message is written.
@@ -108,7 +105,6 @@ class Outbox:
     ) -> list[int]:
         messages = list(messages)
         records = json.dumps([_record(message, tx) for message in messages])
-        _warn_of_changes(messages)
         is_open = await driver.in_transaction()
         if not is_open and not allow_no_transaction:
             raise NoTransactionError(
@@ -126,18 +122,9 @@ class Outbox:
                 driver.expect_commit(messages[0].type.name, is_first_write=any(is_first for _, is_first, _ in rows))
             for writes in list(recordings):
                 note = Enqueued(await driver.unit(), handled_event(tx) is not None, allow_no_transaction)
-                for message_id, message in zip(ids, messages, strict=True):
+                for message_id in ids:
                     writes.messages[self._schema.identifier, message_id] = note
-                    writes.sent[self._schema.identifier, message_id] = message
         return ids
-
-
-def _warn_of_changes(messages: list[Message]) -> None:
-    # Not `warnings.warn`, which `-W error` would turn into a refusal.
-    for message in messages:
-        if message._changed_field and not message.type._has_warned:
-            message.type._has_warned = True
-            log.warning("%s", message._describe_change())
 
 
 def _record(message: Message, tx: object) -> dict[str, object]:

@@ -5,8 +5,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from ._events import Message
-
 _WRITE = re.compile(r"(?:^|[();]|\*/)\s*(?:INSERT\s+INTO|UPDATE|DELETE\s+FROM|MERGE\s+INTO)\s+([^\s(]+)", re.I | re.M)
 
 
@@ -33,8 +31,6 @@ class Writes:
     tables: dict[Unit, set[str]] = field(default_factory=dict)
     messages: dict[tuple[str, int], Enqueued] = field(default_factory=dict)
     """By schema and id."""
-    sent: dict[tuple[str, int], Message] = field(default_factory=dict)
-    """The same messages, as the caller passed them."""
     uncommitted: set[object] = field(default_factory=set)
     """The transactions that an ORM has begun during the recording, and not committed."""
 

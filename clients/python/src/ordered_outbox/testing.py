@@ -62,7 +62,6 @@ def deliver(inbox: Inbox[Any], tx: object, message: Message, *, rollback_check: 
 
     The rollback check comes first. It delivers the event, rolls back, and raises AssertionError if
     the function wrote outside its transaction. So the function is called twice, unless you turn it off.
-    It also fails if the function would get another value than the message's, unless its type has `exact=False`.
 
     Each delivery is a savepoint in the transaction of `tx`. There is no timeout, so you can stop in
     a debugger. In autocommit mode, each delivery commits.
@@ -80,7 +79,6 @@ async def adeliver(inbox: AsyncInbox[_Tx], tx: _Tx, message: Message, *, rollbac
 
 
 async def _deliver(inbox: BaseInbox[Any, Any], tx: object, message: Message, has_check: bool) -> None:
-    _require_exact(message)
     driver = inbox._driver(tx)
     await inbox._schema.check(driver)
     [(body, headers)] = await driver.fetch(
@@ -168,16 +166,8 @@ class assert_enqueued:  # noqa: N801
         if actual != expected:
             lines = ["the block enqueued other messages than expected", "expected:", *expected, "enqueued:", *actual]
             raise AssertionError("\n".join(line if isinstance(line, str) else f"  {line}" for line in lines))
-        for *_, message_id in rows:
-            if sent := self._writes.sent.get((self._schema.identifier, message_id)):
-                _require_exact(sent)
         is_open = {message_id: self._began != began == created for *_, created, message_id in rows}
         check_commits(self._writes, self._schema.identifier, is_open, has_change)
-
-
-def _require_exact(message: Message) -> None:
-    if message._changed_field:
-        raise AssertionError(message._describe_change())
 
 
 def _describe(

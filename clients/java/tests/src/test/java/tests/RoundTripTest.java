@@ -393,16 +393,16 @@ class RoundTripTest extends Fixture {
     }
 
     @ParameterizedTest
-    @MethodSource({"unchanged", "converted"})
-    void enqueueAcceptsAnyOtherPayload(Object payload) throws SQLException {
+    @MethodSource("unchanged")
+    void enqueueAcceptsTheSameMeaning(Object payload) throws SQLException {
         commit(message(payload.getClass(), payload));
         assertThat(Database.written("id", account)).hasSize(1);
     }
 
     @ParameterizedTest
     @MethodSource("converted")
-    void assertEnqueuesNamesAChangedField(Object payload, String path) {
-        assertRefuses(() -> assertEnqueues(message(payload.getClass(), payload)), path);
+    void enqueueNamesAChangedField(Object payload, String path) {
+        assertRefuses(() -> commit(message(payload.getClass(), payload)), path);
     }
 
     @Test

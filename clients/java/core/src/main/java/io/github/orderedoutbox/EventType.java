@@ -88,9 +88,8 @@ public final class EventType<T> {
     }
 
     /**
-     * Returns the same event, with or without the test helpers' check that a payload arrives unchanged. The default is
-     * true. Pass false if the event's types round, mask or otherwise convert a value on purpose. It has no effect in
-     * production.
+     * Returns the same event, with or without the check that a payload arrives unchanged. The default is true. Pass
+     * false if the event's types round, mask or otherwise convert a value on purpose.
      */
     public EventType<T> exact(boolean isOn) {
         return new EventType<>(name, aggregateType, codec, isOn);

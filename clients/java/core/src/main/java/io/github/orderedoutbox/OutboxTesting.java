@@ -12,8 +12,7 @@ import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.json.JsonMapper;
 
 /**
- * Helpers for any test framework. They need no running program, but a role that owns the tables. They throw
- * {@link InvalidMessageException} if a message's payload would arrive changed: see {@link EventType#exact}.
+ * Helpers for any test framework. They need no running program, but a role that owns the tables.
  */
 public final class OutboxTesting {
     private static final String DESCRIBE = """

@@ -37,11 +37,8 @@ record Row(
         }
     }
 
-    /** For the test helpers, which also check that the payload arrives unchanged. */
+    /** For the test helpers, without the trace context. */
     static <T> Row toTest(Message<T> message) {
-        if (message.type().isExact()) {
-            message.type().codec().requireExact(message.payload());
-        }
         return of(message, (headers, content) -> headers);
     }
 
@@ -59,6 +56,9 @@ record Row(
         var all = new HashMap<>(message.headers());
         all.putAll(type.codec().headers(message.payload()));
         String payload = type.codec().encode(message.payload());
+        if (type.isExact()) {
+            type.codec().requireExact(message.payload());
+        }
         return new Row(
                 type.aggregateType(),
                 message.aggregateId(),
