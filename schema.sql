@@ -3655,6 +3655,8 @@ BEGIN
         IF body COLLATE "C" ~ no_character THEN
             RETURN 'payload contains a control character, U+FFFE or U+FFFF: SQS does not allow it';
         END IF;
+    ELSIF headers ? 'outbox-binary' AND jsonb_typeof(payload) IN ('number', 'boolean', 'null') THEN
+        RETURN 'header name "outbox-binary" marks a binary body, so this payload would be read as Base64: rename it';
     ELSE
         body := payload::text;
         IF body COLLATE "C" ~ '[\uFFFE\uFFFF]' THEN

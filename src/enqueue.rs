@@ -4,6 +4,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{Connection as _, PgConnection, Postgres, Transaction};
 
 use crate::database_error::describe;
+use crate::message::binary::BINARY_HEADER;
 use crate::message::validation::{MAX_BYTES, attributes_size, check_new_attributes, payload_size, text_body_size};
 use crate::message::{BODY_HEADER, MessageId, NewMessage, TEXT_BODY};
 
@@ -92,6 +93,12 @@ impl NewMessage {
         } else {
             payload_size(&self.payload, MAX_BYTES.saturating_sub(attributes_size))?
         };
+
+        let is_bare_value = !is_text && !self.payload.trim_start().starts_with(['{', '[', '"']);
+        if is_bare_value && headers.iter().any(|(name, _)| *name == BINARY_HEADER) {
+            let problem = "marks a binary body, so this payload would be read as Base64: rename it";
+            return Err(InvalidMessage::HeaderName { name: BINARY_HEADER.to_owned(), problem });
+        }
 
         if self.headers.iter().any(|(name, value)| name.contains('\0') || value.contains('\0')) {
             return Err(InvalidMessage::NulCharacter("headers"));

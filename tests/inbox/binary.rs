@@ -92,6 +92,22 @@ async fn a_json_body_keeps_a_header_of_that_name() {
 
 const SCAN: &str = r"SELECT outbox_enqueue_bytes('order', 'a', 'Scanned', '\x00ff', 'application/x-protobuf')";
 
+#[tokio::test]
+async fn the_header_is_refused_beside_json_that_could_be_base64() {
+    let database = test_support::Database::new().await;
+    let store = database.store().await;
+    for payload in ["1234", "true", "null"] {
+        let enqueue = r#"SELECT outbox_enqueue('order', 'a', 'Paid', $1::jsonb, '{"outbox-binary": "no"}')"#;
+        let in_sql = sqlx::query(enqueue).bind(payload).execute(store.pool()).await.unwrap_err();
+        let in_rust =
+            ordered_outbox::NewMessage::from_json("order", "a", "Paid", payload).header("outbox-binary", "no");
+
+        for error in [in_sql.to_string(), in_rust.validate().unwrap_err().to_string()] {
+            assert!(error.contains("would be read as Base64"), "{payload}: {error}");
+        }
+    }
+}
+
 /// The only message's `outbox-binary`, after a replacement of its headers.
 async fn content_type_after(outbox: Outbox, store: &Store, headers: &str, options: &str) -> Option<String> {
     die(store, "boom").await;

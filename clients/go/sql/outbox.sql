@@ -175,7 +175,7 @@ BEGIN
         (63, 'refusals', 'bce2db93ed674b74d3327be65f99c6129c4d216b8631a059244a414f1230be287cd73a79a398b1c8d980c55a324bd212'),
         (64, 'typed state', '9b555afd41ac3b44bc275bacad4f9bf74248fc5b61b9f71eff8c8e1dc88f73a6919011d5710e5e57554cd2fa6d393301'),
         (65, 'fill typed state', '6ffab7ec2c69dd620bfc5e88b3a9733a1ae61645e45b2c2485a568a05e4640edda4f994a23a91d29ca311ceba401c850'),
-        (66, 'read typed state', '4bcb4fce761217d03088da37b2f5ee7ec2013f5320ed1bcf89f5721a8147c7bab03821f558e56b248c5f4ff8e79bf294')
+        (66, 'read typed state', 'a57d46bb5f3d03f59dbb1ed87d1c8c076095e038a7bcbb6e1139a4b1ba84ecfee289919ea83500946c4b18380179b621')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -19064,7 +19064,7 @@ WHERE o.status = 'dead' AND coalesce(a.lease_version, -1) IN (o.lease_version, -
 ON CONFLICT DO NOTHING;
 $outbox_sql$),
 
-(66, 'read typed state', '4bcb4fce761217d03088da37b2f5ee7ec2013f5320ed1bcf89f5721a8147c7bab03821f558e56b248c5f4ff8e79bf294',
+(66, 'read typed state', 'a57d46bb5f3d03f59dbb1ed87d1c8c076095e038a7bcbb6e1139a4b1ba84ecfee289919ea83500946c4b18380179b621',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 66;',
 $outbox_sql$-- Functions read the typed columns, and what served only programs older than 0.9.0 goes. It locks no table of messages.
 
@@ -19535,6 +19535,85 @@ $$;
 COMMENT ON FUNCTION outbox_record_routes IS
     'Internal: keeps the record of consumers in step with the routes that dispatchers lease';
 
+-- This function says which name, value or character of a message SQS would refuse.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_invalid_part(
+    aggregate_type text, aggregate_id text, event_type text, payload jsonb, headers jsonb,
+    ordered boolean)
+RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    -- SQS allows the characters of XML 1.0.
+    no_character CONSTANT text := '[\u0001-\u0008\u000B\u000C\u000E-\u001F\uFFFE\uFFFF]';
+    longest CONSTANT integer := CASE WHEN ordered THEN 128 ELSE 108 END;
+    body text;
+    header record;
+BEGIN
+    IF aggregate_type = '' THEN RETURN 'aggregate_type is empty: provide a value'; END IF;
+    IF aggregate_id = '' THEN RETURN 'aggregate_id is empty: provide a value'; END IF;
+    IF event_type = '' THEN RETURN 'event_type is empty: provide a value'; END IF;
+    IF aggregate_id COLLATE "C" ~ '[^!-~]' THEN
+        RETURN format(
+            'aggregate_id contains ''%s'': SQS allows only ASCII letters, digits and punctuation',
+            substring(aggregate_id COLLATE "C" FROM '[^!-~]'));
+    END IF;
+    IF length(aggregate_id) > longest THEN
+        RETURN format(
+            'aggregate_id has %s characters: SQS requires a message group id of 1 to 128%s',
+            length(aggregate_id),
+            CASE WHEN NOT ordered THEN ', of which an unordered message needs 20 for its own id' END);
+    END IF;
+    IF headers ->> 'outbox:body' = 'text' THEN
+        IF jsonb_typeof(payload) <> 'string' THEN
+            RETURN 'a text body must be a JSON string: pass to_jsonb(body::text)';
+        END IF;
+        body := payload #>> '{}';
+        headers := headers - 'outbox:body';
+        IF body = '' THEN RETURN 'payload is empty: provide a value'; END IF;
+        IF body COLLATE "C" ~ no_character THEN
+            RETURN 'payload contains a control character, U+FFFE or U+FFFF: SQS does not allow it';
+        END IF;
+    ELSIF headers ? 'outbox-binary' AND jsonb_typeof(payload) IN ('number', 'boolean', 'null') THEN
+        RETURN 'header name "outbox-binary" marks a binary body, so this payload would be read as Base64: rename it';
+    ELSE
+        body := payload::text;
+        IF body COLLATE "C" ~ '[\uFFFE\uFFFF]' THEN
+            RETURN 'payload contains U+FFFE or U+FFFF: SQS does not allow this character';
+        END IF;
+    END IF;
+    IF event_type ~ no_character THEN
+        RETURN 'attribute "event-type" contains a character that SQS does not allow';
+    END IF;
+    IF aggregate_type ~ no_character THEN
+        RETURN 'attribute "aggregate-type" contains a character that SQS does not allow';
+    END IF;
+    IF headers <> '{}' THEN
+        IF jsonb_typeof(headers) <> 'object' THEN
+            RETURN 'headers must be a JSON object: write {"name": "value"}';
+        END IF;
+        FOR header IN
+            SELECT h.name, coalesce(h.value #>> '{}', 'null') AS value
+            FROM jsonb_each(headers) AS h (name, value)
+            ORDER BY h.name COLLATE "C"
+        LOOP
+            IF header.name !~ '^[A-Za-z0-9_.-]+$' OR length(header.name) > 256
+                OR header.name ~* '^(aws|amazon)\.' OR header.name ~ '^\.|\.$|\.\.'
+                OR header.name IN ('outbox-id', 'event-type', 'aggregate-type') THEN
+                RETURN format('header name "%s" is invalid in SQS, or reserved by the outbox',
+                              left(header.name, 64));
+            END IF;
+            IF header.value = '' THEN
+                RETURN format('attribute "%s" is empty: SQS requires at least 1 character', header.name);
+            END IF;
+            IF header.value ~ no_character THEN
+                RETURN format('attribute "%s" contains a character that SQS does not allow', header.name);
+            END IF;
+        END LOOP;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
 -- This trigger function notifies a sleeping dispatcher. Each outbox has its own channel.
 --
 -- Execute: owner
@@ -19952,9 +20031,9 @@ DECLARE
     created CONSTANT name[] := '{}';
     replaced CONSTANT name[] := '{
         outbox_apply, outbox_called_at, outbox_compare_done, outbox_effects, outbox_fall_behind,
-        outbox_held_routes, outbox_oldest_program, outbox_protect_gate, outbox_record_routes,
-        outbox_refused_gates, outbox_reorder, outbox_reorder_obstacle, outbox_reorder_plan,
-        outbox_repair, outbox_wake}';
+        outbox_held_routes, outbox_invalid_part, outbox_oldest_program, outbox_protect_gate,
+        outbox_record_routes, outbox_refused_gates, outbox_reorder, outbox_reorder_obstacle,
+        outbox_reorder_plan, outbox_repair, outbox_wake}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP
