@@ -38,7 +38,11 @@ pub(crate) fn decoded(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
         }
         Some(text) => Ok(text),
         None if encoding == UTF_8 => {
-            Err(format!("is not UTF-8 from byte {} on: save it as UTF-8", Encoding::utf8_valid_up_to(bytes) + 1))
+            let valid = Encoding::utf8_valid_up_to(bytes);
+            Err(match bytes[..valid].split(|byte| *byte == b'\n').count() {
+                1 => format!("is not UTF-8 from byte {} on: save it as UTF-8", valid + 1),
+                line => format!("is not UTF-8 in line {line}: save it as UTF-8"),
+            })
         }
         None => Err(INVALID_UTF_16.to_owned()),
     }
@@ -86,6 +90,7 @@ mod tests {
             (b"\xFF\xFE\x3C\xD8a\0".to_vec(), "not valid UTF-16"),
             (b"\x1F\x8B\x08\x00".to_vec(), "gzip"),
             (b"gr\xF6\xDFe".to_vec(), "not UTF-8 from byte 3 on"),
+            (b"id\ngr\xF6\xDFe".to_vec(), "not UTF-8 in line 2"),
         ] {
             assert!(decoded(&bytes).unwrap_err().contains(named), "{bytes:?}");
         }
