@@ -24,6 +24,8 @@ pub(super) enum Response {
     Unconfirmed,
     /// It defers the event, and was not executed.
     Refused,
+    /// The provider has rejected the request for good.
+    Declined,
     Throttled(Duration),
     Hanging,
 }
@@ -74,6 +76,7 @@ impl Bank {
             Response::Approved => Ok(format!("txn-{number}")),
             Response::Unconfirmed => Err(HandlerError::deferred("500", LONG)),
             Response::Refused => Err(HandlerError::deferred("401", LONG).not_executed()),
+            Response::Declined => Err(HandlerError::permanent("402")),
             Response::Throttled(retry_after) => Err(HandlerError::throttled("429", retry_after)),
             Response::Hanging => std::future::pending().await,
         }

@@ -170,6 +170,14 @@ async fn a_replacement_after_a_refused_connection_asks_nothing_about_the_call() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_after_the_providers_refusal_asks_nothing_about_the_call() {
+    let app = App::new().await;
+    let id = tried_once(&app, Response::Declined).await;
+
+    assert_has(&replace(&app, id, ""), "exit 0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_discarded_result_does_not_restart_the_lifetime_of_the_key() {
     let app = App::new().await;
     let (bank, running, id) = answered_gate(&app).await;
