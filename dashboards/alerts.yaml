@@ -1193,39 +1193,17 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxorderinversion
           console_url: *overview
 
-      # The message is done, and a subscriber probably never got it: a page at the first one.
-      - alert: OutboxUnsafeAttributes
-        expr: |
-          sum by (namespace, outbox, queue) (
-            (
-              max_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1h])
-              unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1d] offset 1h) > 0
-            ) or (
-              outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"} > 0
-              and on (namespace, instance) time() - process_start_time_seconds < 3600
-            ) or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1h])
-          ) > 0
-        labels:
-          severity: page
-        annotations:
-          summary: >-
-            {{ with $labels.outbox }}{{ . }}: {{ end }}Subscribers of {{ $labels.queue }} may have
-            missed messages within the last hour.
-          description: SNS accepted unsafe attribute values, and a subscription filters on them.
-          runbook_url: docs/operations/runbook.md#outboxunsafeattributes
-          console_url: *overview
-
       # A loss cannot be ruled out here, but nothing indicates one.
       - alert: OutboxUnsafeAttributes
         expr: |
           sum by (namespace, outbox, queue) (
             (
-              max_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter="unknown"}[1h])
-              unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter="unknown"}[1d] offset 1h) > 0
+              max_over_time(outbox_unsafe_attribute_messages_total{job="outbox"}[1h])
+              unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox"}[1d] offset 1h) > 0
             ) or (
-              outbox_unsafe_attribute_messages_total{job="outbox", filter="unknown"} > 0
+              outbox_unsafe_attribute_messages_total{job="outbox"} > 0
               and on (namespace, instance) time() - process_start_time_seconds < 3600
-            ) or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter="unknown"}[1h])
+            ) or increase(outbox_unsafe_attribute_messages_total{job="outbox"}[1h])
           ) > 0
         labels:
           severity: ticket

@@ -13,8 +13,7 @@ tests:
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *new}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *new}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *new}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *new}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *new}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a"}', values: *new}
     promql_expr_test:
       - eval_time: 5m
         expr: &firing count by (alertname, severity) (ALERTS{alertstate="firing", alertname!="OutboxDispatcherAbsent"})
@@ -24,7 +23,6 @@ tests:
           - {labels: '{alertname="OutboxOrderInversion", severity="page"}', value: 1}
           - {labels: '{alertname="OutboxStrandedHeads", severity="ticket"}', value: 1}
           - {labels: '{alertname="OutboxUnclassified", severity="ticket"}', value: 1}
-          - {labels: '{alertname="OutboxUnsafeAttributes", severity="page"}', value: 1}
           - {labels: '{alertname="OutboxUnsafeAttributes", severity="ticket"}', value: 1}
       - {eval_time: 63m, expr: *firing, exp_samples: *all}
       - {eval_time: 67m, expr: *firing, exp_samples: []}
@@ -37,8 +35,7 @@ tests:
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *back}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *back}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *back}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *back}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *back}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a"}', values: *back}
     promql_expr_test:
       - {eval_time: 68m, expr: *firing, exp_samples: []}
       - {eval_time: 71m, expr: *firing, exp_samples: *all}
@@ -51,8 +48,7 @@ tests:
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *same}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *same}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *same}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *same}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *same}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a"}', values: *same}
       - {series: 'process_start_time_seconds{job="outbox", instance="a"}', values: '0x69 4190x65'}
     promql_expr_test:
       - {eval_time: 68m, expr: *firing, exp_samples: []}
@@ -68,8 +64,7 @@ tests:
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *further}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *further}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *further}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *further}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *further}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a"}', values: *further}
       - {series: 'process_start_time_seconds{job="outbox", instance="a"}', values: '0x75'}
     promql_expr_test:
       - {eval_time: 68m, expr: *firing, exp_samples: []}
@@ -83,8 +78,7 @@ tests:
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *gap}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *gap}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *gap}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *gap}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *gap}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a"}', values: *gap}
       - {series: 'process_start_time_seconds{job="outbox", instance="a"}', values: '0x4 stale _x64 0x5'}
     promql_expr_test:
       - {eval_time: 71m, expr: *firing, exp_samples: []}
@@ -97,8 +91,7 @@ tests:
       - {series: 'outbox_order_inversions_total{job="outbox", instance="a"}', values: *old}
       - {series: 'outbox_stranded_heads_total{job="outbox", instance="a"}', values: *old}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unclassified"}', values: *old}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}', values: *old}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}', values: *old}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a"}', values: *old}
       - {series: 'process_start_time_seconds{job="outbox", instance="b"}', values: '_x70 4190x5'}
       - {series: 'process_start_time_seconds{job="outbox", namespace="staging", instance="a"}', values: '_x70 4190x5'}
     promql_expr_test:

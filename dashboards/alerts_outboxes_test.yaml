@@ -219,8 +219,7 @@ tests:
       - {series: 'outbox_route_conflicts{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x34'}
       - {series: 'outbox_paused{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x34'}
       - {series: 'outbox_receiver_paused{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x34'}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="sns:t", filter="attributes"}', values: '1x34'}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="sns:t", filter="unknown"}', values: '1x34'}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="sns:t"}', values: '1x34'}
       - {series: 'outbox_breaker_state{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="q.fifo"}', values: '2x34'}
       - {series: 'outbox_end_to_end_seconds_count{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="q.fifo"}', values: '0+1x34'}
       - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", namespace="prod", outbox="shard-1", instance="a", le="0.25"}', values: '0x34'}
@@ -238,8 +237,7 @@ tests:
       - {series: 'outbox_route_conflicts{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
       - {series: 'outbox_paused{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
       - {series: 'outbox_receiver_paused{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x34'}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="sns:t", filter="attributes"}', values: '0x34'}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="sns:t", filter="unknown"}', values: '0x34'}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="sns:t"}', values: '0x34'}
       - {series: 'outbox_breaker_state{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="q.fifo"}', values: '0x34'}
       - {series: 'outbox_end_to_end_seconds_count{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="q.fifo"}', values: '0+1x34'}
       - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", namespace="prod", outbox="shard-2", instance="a", le="0.25"}', values: '0+999x34'}
@@ -257,8 +255,7 @@ tests:
       - {series: 'outbox_route_conflicts{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
       - {series: 'outbox_paused{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
       - {series: 'outbox_receiver_paused{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x34'}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="sns:t", filter="attributes"}', values: '0x34'}
-      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="sns:t", filter="unknown"}', values: '0x34'}
+      - {series: 'outbox_unsafe_attribute_messages_total{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="sns:t"}', values: '0x34'}
       - {series: 'outbox_breaker_state{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="q.fifo"}', values: '0x34'}
       - {series: 'outbox_end_to_end_seconds_count{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="q.fifo"}', values: '0+1x34'}
       - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", namespace="staging", outbox="shard-1", instance="a", le="0.25"}', values: '0+999x34'}
@@ -279,7 +276,6 @@ tests:
           - {labels: '{alertname="OutboxPaused", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxReceiverPaused", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxClaimSlow", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
-          - {labels: '{alertname="OutboxUnsafeAttributes", severity="page", namespace="prod", outbox="shard-1", queue="sns:t"}', value: 1}
           - {labels: '{alertname="OutboxUnsafeAttributes", severity="ticket", namespace="prod", outbox="shard-1", queue="sns:t"}', value: 1}
           - {labels: '{alertname="OutboxBreakerOpen", severity="ticket", namespace="prod", outbox="shard-1", queue="q.fifo", instance="a"}', value: 1}
 

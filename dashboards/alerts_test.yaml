@@ -1480,49 +1480,12 @@ tests:
               console_url: http://127.0.0.1:9470/
       - {eval_time: 13m, alertname: OutboxNewTypeDiscarded}
 
-  - name: one unsafe message behind an attribute filter pages for an hour
-    interval: 1m
-    input_series:
-      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}'
-        values: '0x64 1x65'
-    alert_rule_test:
-      - {eval_time: 64m, alertname: OutboxUnsafeAttributes}
-      - eval_time: 65m
-        alertname: OutboxUnsafeAttributes
-        exp_alerts:
-          - exp_labels: {severity: page, queue: "sns:a"}
-            exp_annotations:
-              summary: "Subscribers of sns:a may have missed messages within the last hour."
-              description: >-
-                SNS accepted unsafe attribute values, and a subscription filters on them.
-              runbook_url: docs/operations/runbook.md#outboxunsafeattributes
-              console_url: http://127.0.0.1:9470/
-      - {eval_time: 126m, alertname: OutboxUnsafeAttributes}
-
-  - name: an unsafe message before the first scrape pages
-    interval: 1m
-    input_series:
-      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}'
-        values: '1x65'
-    alert_rule_test:
-      - eval_time: 1m
-        alertname: OutboxUnsafeAttributes
-        exp_alerts:
-          - exp_labels: {severity: page, queue: "sns:a"}
-            exp_annotations:
-              summary: "Subscribers of sns:a may have missed messages within the last hour."
-              description: >-
-                SNS accepted unsafe attribute values, and a subscription filters on them.
-              runbook_url: docs/operations/runbook.md#outboxunsafeattributes
-              console_url: http://127.0.0.1:9470/
-      - {eval_time: 61m, alertname: OutboxUnsafeAttributes}
-
   - name: an unsafe message behind an unknown filter is a ticket
     interval: 1m
     input_series:
-      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}'
+      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a"}'
         values: '0 1x3'
-      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:b", filter="unknown"}'
+      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:b"}'
         values: '0 1x3'
     alert_rule_test:
       - eval_time: 2m
@@ -1546,7 +1509,7 @@ tests:
   - name: unsafe messages of another job are no alert
     interval: 1m
     input_series:
-      - series: 'outbox_unsafe_attribute_messages_total{job="other", instance="a", queue="sns:a", filter="attributes"}'
+      - series: 'outbox_unsafe_attribute_messages_total{job="other", instance="a", queue="sns:a"}'
         values: '0+5x3'
     alert_rule_test:
       - {eval_time: 3m, alertname: OutboxUnsafeAttributes}

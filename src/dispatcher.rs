@@ -76,7 +76,7 @@ pub(crate) use tasks::purge::purge;
 #[derive(Debug)]
 pub struct Dispatcher<P> {
     store: Store,
-    publisher: P,
+    publisher: Arc<P>,
     config: DispatcherConfig,
     health: Health,
     sender: Sender,
@@ -187,7 +187,7 @@ impl<P: Publisher> Dispatcher<P> {
             sender: Sender { source, addresses: destinations.iter().filter_map(aws_address).collect() },
             name: Scope::active().map_or_else(|| MetricsName::Derived(Label::of(&store)), MetricsName::Given),
             store: store.with_query_timeout(),
-            publisher,
+            publisher: Arc::new(publisher),
             config,
             health: Health::default(),
             source_queues: Vec::new(),
@@ -302,13 +302,13 @@ impl<P: Publisher> Dispatcher<P> {
         let wakeup = Arc::new(Wakeup::new(config.poll_interval));
 
         let source = self.publisher.source_name();
-        let routes = routes_of(&self.publisher);
+        let routes = routes_of(&*self.publisher);
         let queues = routes
             .iter()
             .map(|(name, to)| QueueOf { aggregate_type: name.clone(), queue: to.label().to_owned() })
             .collect();
-        let linked_routes = routes.iter().filter(|(_, to)| self.publisher.sends_links(to)).cloned().collect();
-        let linker = source.map(|source| Linker::new(source, linked_routes, config.lease)).unwrap_or_default();
+        let publisher = Arc::clone(&self.publisher);
+        let linker = Linker::new(move |message| publisher.destination(message), config.lease);
         let routes = RouteKeeper::new(store.clone(), config, routes, source, &self.source_queues, Arc::clone(&wakeup))
             .sending_as(self.sender.clone())
             .of_application(&self.application)
@@ -324,7 +324,7 @@ impl<P: Publisher> Dispatcher<P> {
             config: config.clone(),
             health: self.health.clone(),
             application: Arc::clone(&self.application),
-            destinations: Arc::new(Destinations::new(&self.config, &self.publisher)),
+            destinations: Arc::new(Destinations::new(&self.config, &*self.publisher)),
             queues,
             linker,
             routes: Arc::new(routes),

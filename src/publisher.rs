@@ -1,6 +1,8 @@
 //! The [`Publisher`] trait and its implementations for SQS, SNS, Kafka, webhooks and tests.
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,12 +50,46 @@ pub use kafka::KafkaPublisher;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Destination(Arc<Names>);
 
-#[derive(Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug)]
 struct Names {
     name: Box<str>,
     label: Box<str>,
     /// Set if it takes one event type of another destination, which is the first of the two.
     selection: Option<(Destination, SelectedEventType)>,
+    /// Set if its messages get a [`link`]. A publisher that wraps ours passes it on without knowing.
+    link_source: Option<Box<str>>,
+}
+
+impl Names {
+    fn identity(&self) -> (&str, Option<&(Destination, SelectedEventType)>) {
+        (&self.name, self.selection.as_ref())
+    }
+}
+
+impl PartialEq for Names {
+    fn eq(&self, other: &Self) -> bool {
+        self.identity() == other.identity()
+    }
+}
+
+impl Eq for Names {}
+
+impl Hash for Names {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.identity().hash(state);
+    }
+}
+
+impl Ord for Names {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.identity().cmp(&other.identity())
+    }
+}
+
+impl PartialOrd for Names {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// An event type that has a destination of its own, with its own limit and circuit breaker.
@@ -77,7 +113,18 @@ impl Destination {
     /// Creates a destination with this name.
     #[must_use]
     pub fn new(name: &str) -> Self {
-        Self(Arc::new(Names { name: name.into(), label: label(name).into(), selection: None }))
+        Self(Arc::new(Names { name: name.into(), label: label(name).into(), selection: None, link_source: None }))
+    }
+
+    /// A queue or topic whose messages name their predecessors under this source.
+    pub(crate) fn with_links(name: &str, source: &str) -> Self {
+        let link_source = Some(source.into());
+        Self(Arc::new(Names { name: name.into(), label: label(name).into(), selection: None, link_source }))
+    }
+
+    /// The source in its messages' links. `None` if they get none.
+    pub(crate) fn link_source(&self) -> Option<&str> {
+        self.0.link_source.as_deref()
     }
 
     /// A destination for one event type of this one, such as `handler:order.OrderPlaced`.
@@ -87,7 +134,7 @@ impl Destination {
     pub(crate) fn for_event_type(&self, selected: SelectedEventType) -> Self {
         let name = format!("{}:{}.{}", self.label(), selected.aggregate_type, selected.event_type);
         let selection = Some((self.clone(), selected));
-        Self(Arc::new(Names { label: name.as_str().into(), name: name.into(), selection }))
+        Self(Arc::new(Names { label: name.as_str().into(), name: name.into(), selection, link_source: None }))
     }
 
     /// The event type that selects it, if one does.
@@ -202,14 +249,6 @@ pub trait Publisher: Send + Sync + 'static {
     /// lease is then limited to 150 s (P9). Return `false` if every consumer drops duplicates itself.
     fn has_deduplication_window(&self, destination: &Destination) -> bool {
         !self.is_handler(destination)
-    }
-
-    /// Whether each ordered message names its predecessor, so that an inbox notices a loss on the way (P10).
-    /// The publishers for SQS and SNS return `true`. **One that wraps them must forward this**, along with
-    /// [`source_name`](Self::source_name), [`destinations`](Self::destinations) and
-    /// [`aggregate_types`](Self::aggregate_types).
-    fn sends_links(&self, _destination: &Destination) -> bool {
-        false
     }
 
     /// The rest of a pause that the destination has requested. No request starts meanwhile.

@@ -175,6 +175,8 @@ pub(crate) struct Transports {
     /// Messages per second to the busiest destination, to compare with its quota.
     pub(crate) expected_rate: Option<u32>,
     pub(crate) sns_safe_attributes: bool,
+    /// The destinations that an inbox of the file reads.
+    pub(crate) with_inbox: Vec<String>,
     #[cfg(feature = "sqs")]
     pub(crate) aws: aws::AwsConfig,
     /// This and the following are `None` if no route needs them, or if their options are invalid.
@@ -192,6 +194,7 @@ impl Transports {
             publish_timeout,
             expected_rate: None,
             sns_safe_attributes: false,
+            with_inbox: Vec::new(),
             #[cfg(feature = "sqs")]
             aws: aws::AwsConfig::DefaultChain,
             inboxes: None,
@@ -220,6 +223,7 @@ impl Transports {
             #[cfg(feature = "sns")]
             Kind::Sns => {
                 let topics = sns::connect::connect_lazy(&self.aws, &routes, source, timeout).await?;
+                topics.expect_subscriptions(&self.with_inbox);
                 Box::new(if self.sns_safe_attributes { topics.with_safe_attributes() } else { topics })
             }
             Kind::Inbox => {

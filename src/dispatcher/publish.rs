@@ -77,13 +77,13 @@ pub(super) struct PublishStage<P> {
 
 impl<P: Publisher> PublishStage<P> {
     pub(super) fn new(
-        publisher: P,
+        publisher: Arc<P>,
         shared: &SharedState,
         finalizer: mpsc::Sender<(Settlement, CapacityPermit)>,
         observer: Option<Observer>,
     ) -> Self {
         Self {
-            publisher: Arc::new(publisher),
+            publisher,
             store: shared.store.clone(),
             fan_out: shared.fan_out.clone(),
             isolation: Arc::new(Isolation::new(shared)),

@@ -8,6 +8,7 @@
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -27,12 +28,13 @@ const MAX_TYPE_BYTES: usize = 256;
 /// A space separates the fields, and an SNS filter drops a message whose attribute has a quote or a backslash.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'\\').add(b'%');
 
-/// Gives the messages of some routes their links.
-#[derive(Clone, Debug, Default)]
+/// Where a message goes.
+type Route = Arc<dyn Fn(&Message) -> Option<Destination> + Send + Sync>;
+
+/// Gives links to the messages whose destinations [have them](Destination::link_source).
+#[derive(Clone)]
 pub(crate) struct Linker {
-    source: String,
-    /// The destination of each aggregate type, or with `None`, of all.
-    routes: Vec<(Option<String>, Destination)>,
+    route: Route,
     /// How long a dispatcher's record of its source outlasts it.
     lease: Duration,
     /// By aggregate, the last linked message to each destination. The table may not show it as done yet.
@@ -48,8 +50,11 @@ struct Predecessor {
 }
 
 impl Linker {
-    pub(crate) fn new(source: &str, routes: Vec<(Option<String>, Destination)>, lease: Duration) -> Self {
-        Self { source: source.to_owned(), routes, lease, last_linked: HashMap::new() }
+    pub(crate) fn new(
+        route: impl Fn(&Message) -> Option<Destination> + Send + Sync + 'static,
+        lease: Duration,
+    ) -> Self {
+        Self { route: Arc::new(route), lease, last_linked: HashMap::new() }
     }
 
     /// Whether any of these messages gets a link.
@@ -61,14 +66,18 @@ impl Linker {
     /// Those of one aggregate must be in order.
     pub(crate) async fn link(&mut self, outbox: StoreExecutor<'_>, messages: &mut [Message]) -> Result<(), StoreError> {
         let mut routed: Vec<_> =
-            messages.iter_mut().filter_map(|message| Some((self.destination(message)?.clone(), message))).collect();
+            messages.iter_mut().filter_map(|message| Some((self.destination(message)?, message))).collect();
+        // One dispatcher has one source.
+        let Some(source) = routed.first().and_then(|(to, _)| to.link_source().map(str::to_owned)) else {
+            return Ok(());
+        };
         let (ids, labels): (Vec<_>, Vec<_>) = routed.iter().map(|(to, message)| (message.id, to.label())).unzip();
 
         let query = sqlx::query_file!(
             "src/publisher/link/sql/predecessors.sql",
             &ids,
             &labels as &[&str],
-            self.source,
+            source,
             self.lease.as_secs_f64(),
             LOOK_BACK
         );
@@ -97,7 +106,7 @@ impl Linker {
 
             // After an order gap, a done message can stand between two that are sent together.
             let predecessor = last_done.into_iter().chain(last_linked).max_by_key(|it| it.id);
-            let link = format(&self.source, message.id, destination, predecessor.as_ref());
+            let link = format(&source, message.id, destination, predecessor.as_ref());
             message.set_header(LINK_HEADER, Some(&link));
         }
         Ok(())
@@ -115,9 +124,8 @@ impl Linker {
         }
     }
 
-    fn destination(&self, message: &Message) -> Option<&Destination> {
-        let takes = |name: &Option<String>| name.as_ref().is_none_or(|name| *name == message.aggregate_type);
-        self.routes.iter().find(|(aggregate_type, _)| takes(aggregate_type)).map(|(_, destination)| destination)
+    fn destination(&self, message: &Message) -> Option<Destination> {
+        (self.route)(message).filter(|destination| destination.link_source().is_some())
     }
 }
 

@@ -40,10 +40,20 @@ pub(crate) enum Targets {
 
 impl Targets {
     pub(crate) fn of(routes: &Routes) -> Self {
+        Self::made_by(routes, Destination::new)
+    }
+
+    /// For queues and topics, whose messages name their predecessors under this source.
+    #[cfg_attr(not(feature = "sqs"), expect(dead_code, reason = "only SQS and SNS have links"))]
+    pub(crate) fn with_links(routes: &Routes, source: &str) -> Self {
+        Self::made_by(routes, |name| Destination::with_links(name, source))
+    }
+
+    fn made_by(routes: &Routes, destination: impl Fn(&str) -> Destination) -> Self {
         match routes {
-            Routes::All(url) => Self::All(Destination::new(url)),
+            Routes::All(url) => Self::All(destination(url)),
             Routes::ByAggregateType(routes) => {
-                Self::ByAggregateType(routes.iter().map(|(kind, url)| (kind.clone(), Destination::new(url))).collect())
+                Self::ByAggregateType(routes.iter().map(|(kind, url)| (kind.clone(), destination(url))).collect())
             }
         }
     }

@@ -250,8 +250,8 @@ pub(crate) const DEDUP_WINDOW_EXCEEDED: Metric = own(
 pub(crate) const UNSAFE_ATTRIBUTES: Metric = own(
     "outbox_unsafe_attribute_messages_total",
     Kind::Counter,
-    &[QUEUE, Label { name: "filter", values: Values::Known(&["attributes", "unknown"]) }],
-    "Messages that SNS accepted with an attribute value for which a filter policy may drop them",
+    &[QUEUE],
+    "Messages that SNS accepted with a type that no filter policy can match, while the topic's filters could not be read",
 );
 pub(crate) const UNLINKED: Metric = own(
     "outbox_unlinked_messages_total",

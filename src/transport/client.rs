@@ -38,7 +38,6 @@ pub(crate) trait AnyClient: Any + Send + Sync {
     fn accepts_runs(&self, destination: &Destination) -> bool;
     fn is_handler(&self, destination: &Destination) -> bool;
     fn has_deduplication_window(&self, destination: &Destination) -> bool;
-    fn sends_links(&self, destination: &Destination) -> bool;
     fn retry_after(&self, destination: &Destination) -> Option<Duration>;
     fn pool_size(&self, destination: &Destination) -> Option<u32>;
     fn publish<'a>(&'a self, destination: &'a Destination, messages: &'a [Message]) -> BoxFuture<'a, Vec<Outcome>>;
@@ -51,7 +50,7 @@ macro_rules! forward {
     (|$this:ident, $destination:ident| $via:ident, $target:expr) => {
         forward!(@ $this, $destination, $via, $target;
             aggregate_types -> Option<Vec<String>>, limits -> Limits, system_of -> &'static str, is_handler -> bool,
-            accepts_runs -> bool, has_deduplication_window -> bool, sends_links -> bool,
+            accepts_runs -> bool, has_deduplication_window -> bool,
             retry_after -> Option<Duration>, pool_size -> Option<u32>);
     };
     (@ $this:ident, $destination:ident, $via:ident, $target:expr; $($name:ident -> $result:ty),*) => {$(

@@ -141,10 +141,6 @@ impl Publisher for RoutedPublisher {
         self.queues.as_ref().and_then(Publisher::source_name).or_else(|| self.topics.as_ref()?.source_name())
     }
 
-    fn sends_links(&self, _destination: &Destination) -> bool {
-        true
-    }
-
     fn system_of(&self, destination: &Destination) -> &'static str {
         if Kind::Sns.matches(destination.as_str()) { "aws.sns" } else { "aws_sqs" }
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::exposure::Exposure;
+use self::audience::Audience;
 use self::topic::{DEFAULT_BYTES, Topics};
 use super::aws::batches::Batches;
 use super::aws::{AwsConfig, MAX_ENTRIES};
@@ -17,11 +17,11 @@ use crate::model::outcome::Outcome;
 use crate::publisher::routes::Targets;
 use crate::publisher::{Destination, Limits, Publisher};
 
+mod audience;
 pub(super) mod check;
 mod client;
 pub(super) mod connect;
 mod error;
-mod exposure;
 mod filter;
 mod subscription;
 mod subscriptions;
@@ -37,7 +37,7 @@ pub use error::SnsError;
 ///
 /// The exception is a value with a double quote, a backslash, a control character or a character above U+FFFF. As a
 /// `String`, it would make a filter policy drop the message, so it is sent as `Binary`, in UTF-8. A policy cannot
-/// match such an attribute.
+/// match such an attribute, so a message whose delivery would depend on one is rejected.
 #[derive(Clone)]
 pub struct SnsPublisher {
     shared: Arc<Shared>,
@@ -46,7 +46,7 @@ pub struct SnsPublisher {
 
 struct Shared {
     targets: Targets,
-    exposures: BTreeMap<Destination, Exposure>,
+    audiences: BTreeMap<Destination, Audience>,
 }
 
 /// Omits the client, which contains credentials.
@@ -120,6 +120,12 @@ impl SnsPublisher {
         Self { batches: Arc::new(Batches::new(topics, &self.batches.source)), ..self }
     }
 
+    /// Lets the messages for these topics wait until they have a subscription.
+    pub(super) fn expect_subscriptions(&self, topics: &[String]) {
+        let audiences = topics.iter().filter_map(|topic| self.shared.audiences.get(&Destination::new(topic)));
+        audiences.for_each(Audience::expect_subscription);
+    }
+
     /// Concurrently contacts every destination that has not been reached yet, and returns the
     /// failures. An empty result means that each has responded at least once. Takes at most 15 s.
     pub async fn reach(&self) -> Vec<(Destination, SnsError)> {
@@ -177,28 +183,23 @@ impl Publisher for SnsPublisher {
         Some(&self.batches.source)
     }
 
-    fn sends_links(&self, _destination: &Destination) -> bool {
-        true
-    }
-
     fn system(&self) -> &'static str {
         "aws.sns"
     }
 
     async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
-        let topics = &self.batches.service;
-        let unsafe_names: Vec<_> = messages.iter().map(topic::unsafe_attributes).collect();
-        let lookup = async {
-            let is_exposed = unsafe_names.iter().any(|names| !names.is_empty());
-            let exposure = self.shared.exposures.get(destination).filter(|_| is_exposed)?;
-            Some((exposure, exposure.filters(&topics.client).await))
+        let Some(audience) = self.shared.audiences.get(destination) else {
+            return self.batches.publish(destination, messages).await;
         };
-        let (outcomes, exposed) = futures::join!(self.batches.publish(destination, messages), lookup);
-        let Some((exposure, filters)) = exposed else { return outcomes };
-        for ((message, names), outcome) in messages.iter().zip(&unsafe_names).zip(&outcomes) {
-            if let Some(filter) = filters.risk(names).filter(|_| outcome.is_published()) {
-                exposure.report(message.id, names, filter);
-            }
+        let subscriptions = match audience.look_up(&self.batches.service.client, messages).await {
+            Ok(Some(subscriptions)) => subscriptions,
+            Ok(None) => return self.batches.publish(destination, messages).await,
+            Err(outcome) => return vec![outcome; messages.len()],
+        };
+
+        let outcomes = self.batches.publish_unless(destination, messages, |it| subscriptions.rejection(it)).await;
+        for (message, _) in messages.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_published()) {
+            audience.report_doubt(&subscriptions, message);
         }
         outcomes
     }

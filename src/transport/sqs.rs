@@ -196,10 +196,6 @@ impl Publisher for SqsPublisher {
         Some(&self.shared.batches.source)
     }
 
-    fn sends_links(&self, _destination: &Destination) -> bool {
-        true
-    }
-
     fn system(&self) -> &'static str {
         "aws_sqs"
     }

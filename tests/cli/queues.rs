@@ -70,7 +70,7 @@ async fn a_short_retention_does_not_refuse_a_start() {
 }
 
 const BY_EVENT: &str = r#"{"event-type": ["paid"]}"#;
-const BY_EVENT_OR_NOTE: &str = r#"{"$or": [{"event-type": ["paid"]}, {"note": ["urgent"]}]}"#;
+const BY_EVENT_OR_NOTE: &str = r#"{"$or": [{"event-type": ["paid"]}, {"note": [{"exists": true}]}]}"#;
 
 async fn filtered_topic(policy: &str) -> Topic {
     let mut topic = Topic::alone().await;
@@ -84,27 +84,46 @@ async fn enqueue_unsafe_header(database: &Database) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unsafe_attribute_is_logged_without_its_value() {
+async fn an_unsafe_attribute_behind_a_filter_is_a_gate_without_its_value() {
     let (database, topic) = (Database::new().await, filtered_topic(BY_EVENT_OR_NOTE).await);
     enqueue_unsafe_header(&database).await;
     let outbox = Outbox::on(&database).with_aws().env("OUTBOX_LOG", "info,ordered_outbox=trace");
-    let ran = outbox.run(&["run", "--drain", "--json", "--destination", topic.arn()]);
-    let line = ran.stderr.lines().find(|line| line.contains("unsafe attribute value"));
-    let line: serde_json::Value = serde_json::from_str(line.unwrap_or_else(|| panic!("{ran}"))).unwrap();
-    assert_eq!([&line["level"], &line["attributes"], &line["filter"]], ["WARN", "note", "attributes"]);
-    assert_eq!(line["message.id"], topic.receive(1).await[0].outbox_id());
+
+    let ran = outbox.run(&["run", "--drain", "--destination", topic.arn()]);
+
+    assert!(ran.stderr.contains("message is dead") && ran.stderr.contains("a subscription filters on it"), "{ran}");
     assert!(!ran.stderr.contains("hunter2"), "{ran}");
 }
 
+// P1
 #[tokio::test(flavor = "multi_thread")]
-async fn the_unsafe_attribute_counter_rises_from_zero() {
+async fn messages_wait_while_a_topic_of_the_file_has_no_subscription() {
+    let (database, topic) = (Database::new().await, Topic::alone().await);
+    enqueue_unsafe_header(&database).await;
+    let file = test_support::program::TempFile::new(format!(
+        "service.shop.outbox.route.order = '{0}'
+         service.billing.inbox.ledger = {{ embedded-handler = true, queue-url = '{1}', subscribed-to = '{0}' }}",
+        topic.arn(),
+        "https://sqs.us-east-1.amazonaws.com/000000000000/billing.fifo"
+    ));
+    let mut program = test_support::program::async_command();
+    program.args(["run", "--service=shop", "--listen=off", "--log=off"]).env_remove("DATABASE_URL");
+    program.env("AWS_ENDPOINT_URL", topic.endpoint()).envs(test_support::FAKE_AWS);
+
+    let _running = program.env("OUTBOX_CONFIG", file.path()).env("SHOP_DATABASE_URL", database.url()).spawn().unwrap();
+
+    let store = database.store().await;
+    let waiting = "SELECT FROM outbox WHERE status <> 'done' AND last_error LIKE '%no subscription, but an inbox%'";
+    eventually("it waits", || async { execute(&store, waiting).await == 1 }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_unsafe_attribute_counter_starts_at_zero() {
     let (database, topic) = (Database::new().await, filtered_topic(BY_EVENT_OR_NOTE).await);
     let running = Running::start(&database, topic.arn()).await;
     let name = topic.arn().rsplit(':').next().unwrap();
-    let series = format!(r#"outbox_unsafe_attribute_messages_total{{queue="sns:{name}",filter="attributes"}}"#);
+    let series = format!(r#"outbox_unsafe_attribute_messages_total{{queue="sns:{name}"}}"#);
     assert!(running.metrics().await.contains(&format!("{series} 0\n")));
-    enqueue_unsafe_header(&database).await;
-    eventually("it is counted", || async { running.metrics().await.contains(&format!("{series} 1\n")) }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

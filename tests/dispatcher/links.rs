@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ordered_outbox::publisher::{Routes, SqsPublisher};
-use ordered_outbox::{Dispatcher, DispatcherConfig, MessageId, NewMessage, Store, enqueue};
+use ordered_outbox::publisher::{Destination, Limits, Routes, SqsPublisher};
+use ordered_outbox::{
+    Dispatcher, DispatcherConfig, Message, MessageId, NewMessage, Outcome, Publisher, Store, enqueue,
+};
 use test_support::queue::{Queue, Received};
 use test_support::{Database, execute, seed};
 use tokio_util::sync::CancellationToken;
@@ -142,4 +144,40 @@ async fn an_unordered_message_has_no_link() {
     drain(&store, &queue, "shop").await;
 
     assert_eq!(queue.receive_all().await.iter().map(link).collect::<Vec<_>>(), [None]);
+}
+
+/// Has only the methods that a publisher must have.
+struct Wrapper(SqsPublisher);
+
+impl Publisher for Wrapper {
+    fn destination(&self, message: &Message) -> Option<Destination> {
+        self.0.destination(message)
+    }
+
+    fn limits(&self, destination: &Destination) -> Limits {
+        self.0.limits(destination)
+    }
+
+    fn size(&self, message: &Message) -> usize {
+        self.0.size(message)
+    }
+
+    async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
+        self.0.publish(destination, messages).await
+    }
+}
+
+#[tokio::test]
+async fn a_publisher_that_wraps_ours_sends_links() {
+    let (database, queue) = (Database::new().await, Queue::fifo().await);
+    let store = database.store().await;
+    let first = add(&store, of_type("order")).await;
+    add(&store, of_type("order")).await;
+    let routes = Routes::All(queue.url().to_owned());
+    let inner = SqsPublisher::connect_at(queue.endpoint(), routes, "shop", Duration::from_secs(10)).await.unwrap();
+
+    let dispatcher = Dispatcher::new(store, Wrapper(inner), DispatcherConfig::default()).unwrap();
+    dispatcher.drain(CancellationToken::new()).await.unwrap();
+
+    assert_eq!(predecessors(&queue).await, [None, Some(first)]);
 }

@@ -11,6 +11,10 @@ impl System {
         let mut job = part.job()?;
         job.setup.taken_sources = findings::taken_sources(self, part);
         job.setup.listing = self.listing(part);
+        if let Some(transports) = &mut job.setup.transports {
+            let with_inbox = part.destinations().filter(|to| !self.readers(part, to).is_empty());
+            transports.with_inbox = with_inbox.map(str::to_owned).collect();
+        }
         Ok(job)
     }
 

@@ -181,10 +181,9 @@ impl<F: FnMut(&Resend, Option<&Wait>)> Run<F> {
             }
         }
 
-        if let Some(source) = publisher.source_name().filter(|_| publisher.sends_links(queue)) {
-            let mut linker = Linker::new(source, vec![(None, queue.clone())], Duration::ZERO);
-            linker.link(self.store.executor(), &mut messages).await?;
-        }
+        // The publisher's own value says whether the queue has links.
+        let route = publisher.destinations().into_iter().find(|destination| destination == queue);
+        Linker::new(move |_| route.clone(), Duration::ZERO).link(self.store.executor(), &mut messages).await?;
 
         let mut wait = None;
         for (lane, outcome) in sending.into_iter().zip(send(publisher, queue, &messages).await) {

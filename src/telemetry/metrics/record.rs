@@ -324,8 +324,8 @@ pub(crate) fn dedup_window_exceeded(messages: usize) {
 
 /// SNS accepted a message that a filter policy may drop.
 #[cfg(feature = "sns")]
-pub(crate) fn unsafe_attributes(topic: &str, filter: &'static str) {
-    series!(counter, super::UNSAFE_ATTRIBUTES.name, "queue" => topic.to_owned(), "filter" => filter).increment(1);
+pub(crate) fn unsafe_attributes(topic: &str) {
+    series!(counter, super::UNSAFE_ATTRIBUTES.name, "queue" => topic.to_owned()).increment(1);
 }
 
 /// An ordered message leaves for a queue or a topic without its link.

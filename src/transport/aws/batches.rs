@@ -83,6 +83,16 @@ impl<S: Service> Batches<S> {
 
     /// See [`Publisher::publish`](crate::Publisher::publish).
     pub(crate) async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
+        self.publish_unless(destination, messages, |_| None).await
+    }
+
+    /// Like [`publish`](Self::publish), but a message for which `rejection` has an outcome is not sent.
+    pub(crate) async fn publish_unless(
+        &self,
+        destination: &Destination,
+        messages: &[Message],
+        rejection: impl Fn(&Message) -> Option<Outcome>,
+    ) -> Vec<Outcome> {
         let limit = match self.service.size_limit(destination) {
             Some(limit) => limit.max_bytes_for(messages).await,
             None => Ok(MAX_BYTES),
@@ -101,7 +111,7 @@ impl<S: Service> Batches<S> {
         let mut outcomes: Vec<_> = messages
             .iter()
             .enumerate()
-            .map(|(place, message)| match self.entry(place, message, limit) {
+            .map(|(place, message)| match rejection(message).map_or_else(|| self.entry(place, message, limit), Err) {
                 _ if held_back.contains(&message.aggregate_id) => Some(Outcome::Untried),
                 Ok(entry) => {
                     self.count_if_unlinked(destination, message, &entry);

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::audience::Audience;
 use super::client::client;
 use super::error::SnsError;
-use super::exposure::Exposure;
 use super::topic::Topics;
 use super::{Shared, SnsPublisher};
 use crate::publisher::Destination;
@@ -38,10 +38,10 @@ pub(crate) async fn connect_lazy(
     let client = Renewing::new(aws, config, move |config| client(config, publish_timeout));
     let batches = Batches::new(Topics::new(client, &arns), source);
     let destinations = arns.iter().copied().map(Destination::new);
-    let exposures = destinations.map(|topic| (topic.clone(), Exposure::new(topic, publish_timeout))).collect();
+    let audiences = destinations.map(|topic| (topic.clone(), Audience::new(topic, publish_timeout))).collect();
 
     Ok(SnsPublisher {
-        shared: Arc::new(Shared { targets: Targets::of(routes), exposures }),
+        shared: Arc::new(Shared { targets: Targets::with_links(routes, source), audiences }),
         batches: Arc::new(batches),
     })
 }

@@ -46,6 +46,27 @@ pub(super) fn obstacle(policy: &str, aggregate_types: Option<&[String]>) -> Opti
     })
 }
 
+/// Whether this policy may decide differently if it cannot see that attribute's value.
+pub(super) fn depends_on(policy: &str, attribute: &str, value: &str) -> bool {
+    let may_apply = |condition: &Value| match condition {
+        Value::Object(operator) => match (operator.get("prefix"), operator.get("suffix")) {
+            (Some(Value::String(prefix)), _) => value.starts_with(prefix),
+            (_, Some(Value::String(suffix))) => value.ends_with(suffix),
+            _ => true,
+        },
+        exact => exact == value,
+    };
+
+    let policy: Map<String, Value> = serde_json::from_str(policy).unwrap_or_default();
+    policy.iter().any(|(name, wanted)| match wanted {
+        Value::Array(branches) if name == "$or" => {
+            branches.iter().any(|branch| depends_on(&branch.to_string(), attribute, value))
+        }
+        Value::Array(conditions) => name == attribute && conditions.iter().any(may_apply),
+        _ => false,
+    })
+}
+
 /// The attributes that a filter policy refers to.
 pub(super) fn attribute_names(policy: &str) -> Vec<String> {
     let policy: Map<String, Value> = serde_json::from_str(policy).unwrap_or_default();

@@ -175,11 +175,11 @@ pub(super) fn is_unsafe(value: &str) -> bool {
     value.chars().any(|c| c.is_control() || matches!(c, '"' | '\\' | '\u{10000}'..))
 }
 
-/// The names of the attributes of this message whose values are unsafe.
-pub(super) fn unsafe_attributes(message: &Message) -> Vec<String> {
+/// The attributes of this message whose values are unsafe.
+pub(super) fn unsafe_attributes(message: &Message) -> Vec<(String, String)> {
     let own = [(EVENT_TYPE, &message.event_type), (AGGREGATE_TYPE, &message.aggregate_type)];
     // A message with malformed headers is never sent.
     let headers = message.headers().unwrap_or_default();
     let all = own.into_iter().chain(headers.iter().map(|(name, value)| (name.as_str(), value)));
-    all.filter(|(_, value)| is_unsafe(value)).map(|(name, _)| name.to_owned()).collect()
+    all.filter(|(_, value)| is_unsafe(value)).map(|(name, value)| (name.to_owned(), value.clone())).collect()
 }

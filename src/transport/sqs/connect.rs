@@ -42,8 +42,10 @@ pub(crate) async fn connect_lazy(
         .zip(&queues)
         .map(|(url, queue)| (Destination::new(url), Queue::new(Arc::clone(&client), url, endpoints.of_queue(queue))));
     let queues = queues.collect();
-    let shared =
-        PublisherState { targets: Targets::of(routes), batches: Batches::new(Queues { client, queues }, source) };
+    let shared = PublisherState {
+        targets: Targets::with_links(routes, source),
+        batches: Batches::new(Queues { client, queues }, source),
+    };
     Ok(SqsPublisher { shared: Arc::new(shared) })
 }
 
