@@ -255,8 +255,10 @@ mod tests {
     #[test]
     fn the_mode_gives_all_that_the_url_asks_for() {
         for (parameters, mode) in [
-            ("sslmode=require&sslrootcert=ca.pem", "VerifyCa"),
-            ("sslrootcert=ca.pem", "VerifyCa"),
+            ("sslmode=require&sslrootcert=ca.pem", "VerifyFull"),
+            ("sslrootcert=ca.pem", "VerifyFull"),
+            ("sslmode=verify-ca&sslrootcert=ca.pem", "VerifyCa"),
+            ("host=10.0.0.7&sslrootcert=ca.pem", "VerifyCa"),
             ("sslrootcert=system", "VerifyFull"),
             ("sslmode=verify-ca&channel_binding=require", "VerifyFull"),
             ("require_auth=scram-sha-256", "VerifyFull"),

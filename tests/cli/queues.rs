@@ -108,7 +108,7 @@ async fn messages_wait_while_a_topic_of_the_file_has_no_subscription() {
     ));
     let mut program = test_support::program::async_command();
     program.args(["run", "--service=shop", "--listen=off", "--log=off"]).env_remove("DATABASE_URL");
-    program.env("AWS_ENDPOINT_URL", topic.endpoint()).envs(test_support::FAKE_AWS);
+    program.env("AWS_ENDPOINT_URL", topic.endpoint()).envs(test_support::program::FAKE_AWS);
 
     let _running = program.env("OUTBOX_CONFIG", file.path()).env("SHOP_DATABASE_URL", database.url()).spawn().unwrap();
 
