@@ -138,7 +138,8 @@ CREATE TABLE outbox_absent (
     state text COLLATE "C" NOT NULL,
     event_type text,
     is_from_topic boolean NOT NULL DEFAULT false,
-    noted_at timestamp with time zone NOT NULL DEFAULT now()
+    noted_at timestamp with time zone NOT NULL DEFAULT now(),
+    is_from_run boolean NOT NULL DEFAULT false
 );
 
 --- constraint outbox_absent_pkey on outbox_absent
@@ -577,6 +578,25 @@ CREATE TABLE outbox_queue (
 ALTER TABLE outbox_queue ADD CONSTRAINT outbox_queue_pkey
     PRIMARY KEY (address);
 
+--- table outbox_queue_reader
+CREATE TABLE outbox_queue_reader (
+    queue text COLLATE "C" NOT NULL,
+    inbox text COLLATE "C" NOT NULL,
+    address text COLLATE "C",
+    obstacle text COLLATE "C",
+    checked_at timestamp with time zone NOT NULL,
+    waits_since timestamp with time zone,
+    waits_until timestamp with time zone
+);
+
+--- constraint outbox_queue_reader_obstacle_known on outbox_queue_reader
+ALTER TABLE outbox_queue_reader ADD CONSTRAINT outbox_queue_reader_obstacle_known
+    CHECK (obstacle = ANY (ARRAY['no_inbox'::text, 'old_schema'::text, 'not_reading'::text]));
+
+--- constraint outbox_queue_reader_pkey on outbox_queue_reader
+ALTER TABLE outbox_queue_reader ADD CONSTRAINT outbox_queue_reader_pkey
+    PRIMARY KEY (queue, inbox);
+
 --- table outbox_reading
 CREATE TABLE outbox_reading (
     queue text COLLATE "C" NOT NULL,
@@ -955,6 +975,15 @@ CREATE TABLE outbox_service (
 --- constraint outbox_service_pkey on outbox_service
 ALTER TABLE outbox_service ADD CONSTRAINT outbox_service_pkey
     PRIMARY KEY (name);
+
+--- table outbox_skip_notice
+CREATE TABLE outbox_skip_notice (
+    message_id bigint NOT NULL
+);
+
+--- constraint outbox_skip_notice_pkey on outbox_skip_notice
+ALTER TABLE outbox_skip_notice ADD CONSTRAINT outbox_skip_notice_pkey
+    PRIMARY KEY (message_id);
 
 --- sequence outbox_sleep
 CREATE SEQUENCE IF NOT EXISTS outbox_sleep;
@@ -1500,7 +1529,9 @@ DECLARE
     setting text;
     required_types text[];
 BEGIN
-    IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]{1,18}(?:-r[0-9]{1,9})?$') IS NOT TRUE
+    -- A pattern with counted repetitions would take a tenth of this function's time.
+    IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]+(?:-r[0-9]+)?$'
+        AND length(split_part(suffix, '-r', 1)) <= 18 AND length(split_part(suffix, '-r', 2)) <= 9) IS NOT TRUE
     THEN
         PERFORM outbox_apply_reject_key(key, own_source);
     END IF;
@@ -2852,6 +2883,7 @@ BEGIN
         DELETE FROM outbox_unhandled WHERE true;
         DELETE FROM outbox_reordered WHERE true;
         DELETE FROM outbox_wait WHERE true;
+        DELETE FROM outbox_skip_notice WHERE true;
         DELETE FROM outbox_absent WHERE state = 'awaited';
         RETURN NULL;
     END IF;
@@ -2869,6 +2901,9 @@ BEGIN
     END IF;
     IF EXISTS (SELECT FROM outbox_call) THEN
         DELETE FROM outbox_call AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_skip_notice) THEN
+        DELETE FROM outbox_skip_notice AS n WHERE n.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     END IF;
     IF EXISTS (SELECT FROM outbox_repeat) THEN
         UPDATE outbox_repeat AS p SET body = NULL WHERE p.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
@@ -3366,7 +3401,7 @@ BEGIN
            OR m.link IS NOT NULL AND NOT EXISTS (
                   SELECT FROM outbox_reading AS r
                   WHERE r.queue = split_part(m.link, ' ', 1) COLLATE "C"
-                    AND r.stream = CASE WHEN split_part(m.link, ' ', 3) = 'queue' THEN ''
+                    AND r.stream = CASE WHEN split_part(m.link, ' ', 3) <> 'topic' THEN ''
                                         ELSE outbox_stream(m.source, messages[m.place].aggregate_type,
                                                            messages[m.place].event_type) END COLLATE "C"
                   OFFSET 0)
@@ -3381,10 +3416,10 @@ BEGIN
     -- Sorted, because a concurrent store may insert the same rows. A discarded type is not being read.
     INSERT INTO outbox_reading (queue, stream)
     SELECT DISTINCT split_part(m.link, ' ', 1),
-           CASE WHEN split_part(m.link, ' ', 3) = 'queue' THEN ''
+           CASE WHEN split_part(m.link, ' ', 3) <> 'topic' THEN ''
                 ELSE outbox_stream(m.source, m.aggregate_type, m.event_type) END
     FROM unnest(messages) AS m
-    WHERE split_part(m.link, ' ', 3) = 'queue' OR m.link IS NOT NULL AND m.payload IS NOT NULL
+    WHERE split_part(m.link, ' ', 3) <> 'topic' OR m.link IS NOT NULL AND m.payload IS NOT NULL
     ORDER BY 1, 2
     ON CONFLICT DO NOTHING;
 
@@ -3399,10 +3434,10 @@ BEGIN
         END IF;
 
         IF split_part(message.link, ' ', 5) <> '' AND outbox_lacks_predecessor(message) THEN
-            INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state, event_type, is_from_topic)
+            INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state, event_type, is_from_topic, is_from_run)
             VALUES (message.aggregate_id, message.source, split_part(message.link, ' ', 5)::bigint, 'awaited',
                     outbox_percent_decode(nullif(split_part(message.link, ' ', 8), '')),
-                    split_part(message.link, ' ', 3) = 'topic');
+                    split_part(message.link, ' ', 3) = 'topic', split_part(message.link, ' ', 3) = 'run');
         END IF;
     END LOOP;
 
@@ -3834,6 +3869,8 @@ AS $function$
 DECLARE
     sources CONSTANT text[] := ARRAY[message.source, 'outbox:unknown'];
     link CONSTANT text[] := string_to_array(message.link, ' ');
+    -- The two shared a request, so the producer relies on this wait, whatever the inbox's setting.
+    is_from_run CONSTANT boolean := link[3] = 'run';
     previous_id CONSTANT bigint := link[5];
     previous_tried_at CONSTANT timestamptz := to_timestamp(link[6]::bigint / 1000000.0);
     previous_type CONSTANT text := outbox_percent_decode(link[8]);
@@ -3849,7 +3886,7 @@ BEGIN
     UNION ALL
     SELECT FROM outbox_absent AS a
     WHERE a.aggregate_id = message.aggregate_id AND a.source = ANY (sources) AND a.outbox_id = previous_id;
-    IF FOUND OR EXISTS (SELECT FROM outbox_identity AS i WHERE NOT i.waits_for_predecessors) THEN
+    IF FOUND OR NOT is_from_run AND EXISTS (SELECT FROM outbox_identity AS i WHERE NOT i.waits_for_predecessors) THEN
         RETURN false;
     END IF;
 
@@ -3863,6 +3900,8 @@ BEGIN
       AND a.state = 'discarded' AND a.noted_at = now();
     IF NOT FOUND THEN
         RETURN false;
+    ELSIF is_from_run THEN
+        RETURN true;
     END IF;
 
     -- The record of a discard expires without a trace, after 30 days at the earliest.
@@ -4192,6 +4231,23 @@ AS $function$
 BEGIN
     UPDATE outbox_direct_consumer AS c SET answered_at = greatest(c.answered_at, asked_at)
     WHERE c.id = consumer AND c.server_key = answered_on;
+END
+$function$;
+
+--- function outbox_note_skip()
+CREATE OR REPLACE FUNCTION outbox_note_skip()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    IF NEW.name ~ '^[0-9]{1,18}$' AND EXISTS (SELECT FROM outbox_queue_reader AS r WHERE r.waits_since IS NOT NULL) THEN
+        INSERT INTO outbox_skip_notice (message_id)
+        SELECT o.id FROM outbox AS o WHERE o.id = NEW.name::bigint AND o.ordered AND o.first_tried_at IS NOT NULL
+        ON CONFLICT DO NOTHING;
+    END IF;
+    RETURN NULL;
 END
 $function$;
 
@@ -5031,7 +5087,8 @@ BEGIN
         -- A link differs between two sends, so it is not part of the digest either. One that names another
         -- message was copied from that, and is an ordinary header.
         link := headers ->> 'outbox-link';
-        IF link ~ '^[!-~]+-[0-9]+ (?:queue|topic) [!-~]+(?: [1-9][0-9]* [0-9]+(?: [!-~]+)*)?$' AND length(link) <= 1024
+        IF link ~ '^[!-~]+-[0-9]+ (?:queue|topic|run|skip) [!-~]+(?: [1-9][0-9]* [0-9]+(?: [!-~]+)*)?$'
+            AND length(link) <= 1024
             AND split_part(split_part(link, ' ', 1), '-', -1) = producer_id
             AND length(split_part(link, ' ', 4)) <= 18 AND length(split_part(link, ' ', 5)) <= 17
             -- Padded, they compare as numbers do.
@@ -6344,7 +6401,7 @@ BEGIN
     IF FOUND THEN
         PERFORM outbox_receive_lock(has_sourceless => true, has_foreign => false);
     END IF;
-    DELETE FROM outbox_absent AS a WHERE a.state = 'awaited';
+    DELETE FROM outbox_absent AS a WHERE a.state = 'awaited' AND NOT a.is_from_run;
 END
 $function$;
 
@@ -6490,6 +6547,7 @@ DECLARE
     has_moved boolean;
     subscribed text[];
     unversioned text;
+    is_discarded boolean;
     discarded text[];
     discard outbox_incoming;
     -- Those that came through a queue. A successor can name them.
@@ -6534,21 +6592,28 @@ BEGIN
     END IF;
 
     FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
-        IF subscribed <> '{}' THEN
+        -- A notice stands in for a message that its producer has skipped, and counts as a discard of that.
+        is_discarded := event_types[place] = 'outbox:skipped'
+            AND split_part(message_headers[place] ->> 'outbox:link', ' ', 3) = 'skip';
+        IF subscribed <> '{}' AND is_discarded IS NOT TRUE THEN
             unversioned := regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '');
             -- A message without a type may have lost it on its way. Nothing could resend an external one.
             IF NOT are_external AND unversioned <> ALL (subscribed || 'unknown'::text) THEN
                 discarded := array_append(discarded, unversioned);
-                IF deduplication_ids IS NOT NULL AND from_kafka[place] IS NULL AND outbox_ids[place] IS NOT NULL THEN
-                    discard.source := sources[place];
-                    discard.outbox_id := outbox_ids[place];
-                    discard.aggregate_id := aggregate_ids[place];
-                    discard.link := message_headers[place] ->> 'outbox:link';
-                    discards := array_append(discards, discard);
-                END IF;
-                CONTINUE;
+                is_discarded := true;
             END IF;
         END IF;
+        IF is_discarded THEN
+            IF deduplication_ids IS NOT NULL AND from_kafka[place] IS NULL AND outbox_ids[place] IS NOT NULL THEN
+                discard.source := sources[place];
+                discard.outbox_id := outbox_ids[place];
+                discard.aggregate_id := aggregate_ids[place];
+                discard.link := message_headers[place] ->> 'outbox:link';
+                discards := array_append(discards, discard);
+            END IF;
+            CONTINUE;
+        END IF;
+
         message.source := sources[place];
         message.producer_id := producer_ids[place];
         message.outbox_id := outbox_ids[place];
@@ -7565,6 +7630,11 @@ CREATE OR REPLACE TRIGGER outbox_audit_updates_key AFTER INSERT ON outbox_audit
     FOR EACH ROW WHEN (new.kind = 'message'::text AND (new.action = ANY (ARRAY['retry'::text, 'replace'::text, 'reapply'::text])))
     EXECUTE FUNCTION outbox_audit_updates_key();
 
+--- trigger outbox_note_skip on outbox_audit
+CREATE OR REPLACE TRIGGER outbox_note_skip AFTER INSERT ON outbox_audit
+    FOR EACH ROW WHEN (new.kind = 'message'::text AND new.action = 'skip'::text)
+    EXECUTE FUNCTION outbox_note_skip();
+
 --- trigger outbox_record_routes on outbox_destination
 CREATE OR REPLACE TRIGGER outbox_record_routes AFTER INSERT OR UPDATE OF routes ON outbox_destination
     FOR EACH ROW WHEN (new.kind = 'dispatcher'::text AND new.reported_at = now())
@@ -7889,6 +7959,9 @@ REVOKE EXECUTE ON FUNCTION outbox_new_message_insert() FROM PUBLIC;
 --- revoke EXECUTE on outbox_note_answer(integer, text, timestamp with time zone)
 REVOKE EXECUTE ON FUNCTION outbox_note_answer(integer, text, timestamp with time zone) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_note_skip()
+REVOKE EXECUTE ON FUNCTION outbox_note_skip() FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_note_tries(bigint, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_note_tries(bigint, boolean) FROM PUBLIC;
 
@@ -7939,6 +8012,9 @@ REVOKE EXECUTE ON FUNCTION outbox_purge_records(interval, bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_purge_resends(interval, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_purge_resends(interval, bigint) FROM PUBLIC;
+
+--- grant SELECT on outbox_queue_reader
+GRANT SELECT ON outbox_queue_reader TO PUBLIC;
 
 --- revoke EXECUTE on outbox_raise_horizon()
 REVOKE EXECUTE ON FUNCTION outbox_raise_horizon() FROM PUBLIC;

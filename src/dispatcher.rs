@@ -134,7 +134,7 @@ impl<P: Publisher> Dispatcher<P> {
         let (to_finalizer, settlements) = mpsc::channel(capacity.channel_size());
         let (may_delay_results, gathering) = Gathering::new(config);
 
-        let publish = PublishStage::new(self.publisher, &shared, to_finalizer, self.observer);
+        let publish = PublishStage::new(Arc::clone(&self.publisher), &shared, to_finalizer, self.observer);
         let load = publish.load();
         let claimer = |pulse| Claimer::new(&shared, pulse, capacity, load, to_publish, may_delay_results);
         let finalizer = |pulse| Finalizer::new(&shared, pulse, gathering);
@@ -148,7 +148,7 @@ impl<P: Publisher> Dispatcher<P> {
         stages.start("finalizer", |pulse| {
             finalizer(pulse).run(settlements).map(|lease_lost| StageResult::Finalizer { lease_lost })
         });
-        let background = background.start(&shared, &stop);
+        let background = background.start(&shared, self.publisher, &stop);
 
         let summary = tokio::select! {
             summary = join(&mut stages) => summary?,
@@ -399,6 +399,7 @@ pub struct Summary {
     pub lease_lost: u64,
     /// Parked heads with no predecessor, left by a manual change and now unparked.
     pub stranded: u64,
-    /// Overtaken by a later message of their aggregate in one request. Zero without group batching.
+    /// Overtaken by a later message of their aggregate in one request. It leaves out those that an inbox is known
+    /// to wait for.
     pub order_gaps: u64,
 }

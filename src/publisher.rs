@@ -184,7 +184,7 @@ impl fmt::Display for Destination {
 /// Sends messages to a broker.
 ///
 /// A dispatcher has at most one request in flight per aggregate. By default a request contains at
-/// most one message per aggregate, so a partial failure cannot reorder them. With
+/// most one message per aggregate, so a partial failure cannot reorder them. For an SQS queue whose inbox waits, with
 /// [`group_batching`](crate::DispatcherConfig::group_batching), or if the destination
 /// [accepts runs](Self::accepts_runs), it can contain several consecutive messages of an aggregate,
 /// adjacent and in order.

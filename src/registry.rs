@@ -14,6 +14,7 @@ pub(crate) mod agreement;
 pub(crate) mod consumers;
 pub(crate) mod identity;
 pub(crate) mod lease;
+pub(crate) mod readers;
 pub(crate) mod services;
 pub(crate) mod shared_inbox;
 

@@ -32,7 +32,7 @@ pub(crate) mod url;
 
 pub(crate) use bounds::Position;
 pub use error::StoreError;
-pub(crate) use error::{failed, has_sqlstate};
+pub(crate) use error::{failed, has_sqlstate, is_refusal};
 pub use login::{Account, Login, Said};
 pub(crate) use login::{Address, is_refused};
 pub(crate) use session::Session;

@@ -52,11 +52,11 @@ pub struct DispatcherConfig {
     pub batch_bytes: u32,
     /// Maximum claimed, unsent rows of one aggregate, at least 1. Default 50. They are sent in order.
     pub run_length: u32,
-    /// Maximum consecutive messages of one aggregate per request, 1 to 10. Default 1 (strict order).
+    /// Maximum consecutive messages of one aggregate per request, up to 10. The default, 0, chooses by destination:
+    /// 10 for an SQS queue whose inbox a scheduled reconciliation has seen, and otherwise 1.
     ///
-    /// Higher values trade ordering (P2) for throughput on a hot aggregate. If the broker rejects
-    /// one message and accepts a later one, the order gap is logged and counted, and the rejected
-    /// message is sent before any new ones.
+    /// Above 1, a broker can reject one message and accept a later one. An inbox applies them in order, but any other
+    /// consumer gets them out of order (P2).
     pub group_batching: u32,
     /// Maximum publish requests in flight per destination, at least 1. Default 64. A
     /// [handler](crate::Publisher::is_handler) gets only as many as it can work on.
@@ -101,7 +101,7 @@ impl Default for DispatcherConfig {
             batch_size: 500,
             batch_bytes: 16 << 20,
             run_length: 50,
-            group_batching: 1,
+            group_batching: 0,
             concurrency: 64,
             min_concurrency: 1,
             lease: Duration::from_mins(1),
@@ -130,7 +130,7 @@ pub enum ConfigError {
     /// The named setting must not be zero.
     #[error("{0} is 0: choose 1 or more")]
     Zero(&'static str),
-    /// The value is zero or above the maximum.
+    /// The value is above the maximum.
     #[error(
         "group batching {0} is invalid: choose 1 to keep strict order, or up to {MAX_GROUP_BATCHING} messages of \
          an aggregate in one request"
@@ -246,7 +246,7 @@ impl DispatcherConfig {
                 problems.push(ConfigError::Zero(name));
             }
         }
-        if !(1..=MAX_GROUP_BATCHING).contains(&self.group_batching) {
+        if self.group_batching > MAX_GROUP_BATCHING {
             problems.push(ConfigError::GroupBatching(self.group_batching));
         }
 
@@ -336,8 +336,7 @@ mod tests {
 
     // P2
     #[test]
-    fn group_batching_defaults_to_one_and_allows_ten() {
-        assert_eq!(DispatcherConfig::default().group_batching, 1);
+    fn group_batching_allows_ten() {
         let most = DispatcherConfig { group_batching: MAX_GROUP_BATCHING, ..DispatcherConfig::default() };
         assert_eq!(most.validate(), Ok(()));
     }
@@ -355,7 +354,6 @@ mod tests {
                 refused(|c| c.patience.max_attempts = 0),
                 refused(|c| c.breaker.base = Duration::ZERO),
                 refused(|c| c.breaker.cap = Duration::ZERO),
-                refused(|c| c.group_batching = 0),
                 refused(|c| c.group_batching = 11),
                 refused(|c| c.publish_timeout = c.lease),
                 refused(|c| c.publish_timeout = c.lease / 2 + Duration::from_millis(1)),
@@ -374,7 +372,6 @@ mod tests {
         max attempts is 0: choose 1 or more
         breaker base is 0: choose 1 or more
         breaker cap is 0: choose 1 or more
-        group batching 0 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
         group batching 11 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
         publish timeout 1m is too long for the lease 1m: choose at most half of it, for example 10s and 60s
         publish timeout 30s 1ms is too long for the lease 1m: choose at most half of it, for example 10s and 60s

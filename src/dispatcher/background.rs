@@ -15,14 +15,17 @@ use super::tasks::counters::CounterKeeper;
 use super::tasks::inboxes::InboxTasks;
 use super::tasks::inversions::InversionCheck;
 use super::tasks::listener::Notifications;
+use super::tasks::notices::Notices;
 use super::tasks::parking::{Parker, Sweeper};
 use super::tasks::placing::Placer;
 use super::tasks::purge::Purger;
+use super::tasks::readers::ReaderWatch;
 use super::tasks::recovery::Reaper;
 use super::tasks::reporter::Reporter;
 use super::tasks::route_lease::Renewer;
 use super::tasks::{Loops, sampler};
 use crate::config::dispatcher::DispatcherConfig;
+use crate::publisher::Publisher;
 use crate::store::Store;
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics;
@@ -47,7 +50,12 @@ pub(super) struct RunningTasks<'d> {
 }
 
 impl Background {
-    pub(super) fn start<'d>(self, shared: &'d SharedState, stop: &CancellationToken) -> RunningTasks<'d> {
+    pub(super) fn start<'d>(
+        self,
+        shared: &'d SharedState,
+        publisher: Arc<impl Publisher>,
+        stop: &CancellationToken,
+    ) -> RunningTasks<'d> {
         let SharedState { store, config, destinations, wakeup, .. } = shared;
         let mut tasks = Loops::new(&shared.health);
 
@@ -58,6 +66,13 @@ impl Background {
         let inboxes = InboxTasks { shared, heal_limit: self.heal_limit };
         inboxes.start(&mut tasks, stop);
         tasks.repeat(Placer::new(store.clone(), Arc::clone(wakeup)), stop);
+
+        // These let a queue have runs, and end its inbox's wait for a skipped message.
+        let queues = destinations.linked_queues();
+        if !queues.is_empty() {
+            tasks.repeat(ReaderWatch::new(store.clone(), queues), stop);
+            tasks.repeat(Notices::new(shared, publisher), stop);
+        }
 
         // These keep claims cheap and prompt.
         let stranded = Arc::new(AtomicU64::new(0));

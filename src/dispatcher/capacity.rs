@@ -35,6 +35,8 @@ pub(super) const SMALL_CLAIM: u32 = 100;
 pub(super) struct PublishLoad {
     /// Lanes that wait for a request.
     pub(super) waiting: usize,
+    /// The most messages of one lane that a request to a broker has had room for; 0 before the first.
+    pub(super) group_batching: usize,
     /// How long a lane of the fastest destination needs for a message; `None` before the first response.
     pub(super) per_message: Option<Duration>,
     /// The shortest time for which a destination lets new messages gather.

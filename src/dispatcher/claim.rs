@@ -182,7 +182,9 @@ impl Claimer {
         if self.has_just_extended || admission.probes || self.tuning.is_own_claim() {
             return None;
         }
-        self.extender.plan(self.load().per_message, room)
+        let load = self.load();
+        self.extender.follow_group_batching(load.group_batching);
+        self.extender.plan(load.per_message, room)
     }
 
     /// Finds what may be claimed. If that is nothing, it waits for a change, and returns `None`.

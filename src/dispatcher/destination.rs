@@ -14,12 +14,14 @@ use self::limit::ConcurrencyLimit;
 use self::outages::Outages;
 use self::policy::{Policy, TypeSet};
 use self::retries::{Retries, RetryBudget};
+use crate::config::dispatcher::MAX_GROUP_BATCHING;
 use crate::message::Message;
 use crate::model::bottleneck::{Bottleneck, DecreaseCause};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::Destination;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::LogRateLimiter;
+use crate::transport::Kind;
 
 mod all;
 mod attribution;
@@ -83,6 +85,8 @@ struct LockedState {
     failures: FailureRun,
     /// The destination asked for no requests before this.
     paused_until: Option<Instant>,
+    /// Until then, the inbox behind this queue is known to wait for predecessors.
+    inbox_waits_until: Option<Instant>,
 }
 
 /// How many messages a destination can take.
@@ -206,6 +210,28 @@ impl DestinationState {
     /// never open the breaker that would release the waiting lanes.
     pub(super) fn is_crowded_by_calls(&self) -> bool {
         self.policy.is_in_process() && lock(&self.state).attribution.prefers_untried(false, Instant::now())
+    }
+
+    /// Whether it is an SQS queue whose messages name their predecessors.
+    pub(super) fn is_linked_queue(&self) -> bool {
+        self.destination.link_source().is_some() && Kind::Sqs.matches(self.destination.as_str())
+    }
+
+    /// Whether an inbox is known to put the messages of a partly failed request in order (P2).
+    pub(super) fn has_waiting_inbox(&self, now: Instant) -> bool {
+        lock(&self.state).inbox_waits_until.is_some_and(|until| now < until)
+    }
+
+    pub(super) fn set_inbox_waits_until(&self, until: Option<Instant>) {
+        lock(&self.state).inbox_waits_until = until;
+    }
+
+    /// How many messages of one aggregate a broker's request may have. `configured` is the setting, where 0 chooses.
+    pub(super) fn group_batching(&self, configured: usize, now: Instant) -> usize {
+        match configured {
+            0 if self.has_waiting_inbox(now) => MAX_GROUP_BATCHING as usize,
+            _ => configured.max(1),
+        }
     }
 
     /// Notes whether the claimer has more to claim for it.

@@ -17,8 +17,8 @@ pub(super) mod feed;
 /// Messages of one aggregate, in id order. A request owns the lane until its response arrives, so
 /// an aggregate has only one request in flight (P2).
 ///
-/// By default, a broker gets one message of the lane in each request. The option of group batching
-/// sends several, at the risk of an *order gap*: the broker rejects one, and accepts its successor.
+/// A broker can reject one message of a request and accept its successor, which is an *order gap*. So by default
+/// it gets several messages of the lane in one request only if an inbox is known to mend that.
 #[derive(Debug)]
 pub(super) struct Lane {
     /// The current run.

@@ -2,7 +2,7 @@
 //!
 //! A request starts as soon as its destination has a free slot and a lane waits, so requests fill up
 //! only under load. No aggregate has two requests in flight. No request has two messages of one
-//! aggregate (P2), unless its destination accepts runs, or group batching is on.
+//! aggregate (P2), unless its destination accepts runs, its inbox waits for predecessors, or the user has chosen so.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,7 @@ use crate::inbox::handler::calls::WRITE_TIMEOUT;
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::target::HoldKind;
-use crate::publisher::Publisher;
+use crate::publisher::{Publisher, link};
 use crate::store::Store;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
@@ -208,7 +208,8 @@ impl<P: Publisher> PublishStage<P> {
         let wait = message.age.max(self.config.patience.backoff.base);
         let outcome = Outcome::Unavailable { trouble: Trouble::Route, error: error.into() };
         let tried = vec![TriedMessage { message, permit, outcome }];
-        let terms = SettlementTerms { queue: None, retry: Policy::BROKER.retry, wait, has_runs: false };
+        let terms =
+            SettlementTerms { queue: None, retry: Policy::BROKER.retry, wait, has_runs: false, inbox_waits: false };
         let _ended = self.verdicts.conclude(tried, lane, &terms).await;
     }
 
@@ -261,6 +262,9 @@ impl<P: Publisher> PublishStage<P> {
         let start_by = shares.iter().map(|share| share.lane.start_by()).min().unwrap_or(taken_at);
         let mut sent = Vec::new();
         let shares = shares.into_iter().map(|share| share.take_into(&mut sent)).collect();
+        if target.is_linked_queue() {
+            link::mark_runs(&mut sent);
+        }
 
         metrics::request_starts(label, sent.len(), sent.iter().map(|message| self.publisher.size(message)).sum());
         let system = self.publisher.system_of(&target.destination);
@@ -365,7 +369,10 @@ impl<P: Publisher> PublishStage<P> {
         // An open breaker delays the retry by itself.
         let wait = if target.is_open() { Duration::ZERO } else { self.config.patience.backoff.base };
         let queue = Some(target.destination.route().label().into());
-        let terms = SettlementTerms { queue, retry: target.policy.retry, wait, has_runs };
+        // By default, a run has only left for an inbox that waits.
+        let inbox_waits =
+            target.is_linked_queue() && (self.config.group_batching == 0 || target.has_waiting_inbox(Instant::now()));
+        let terms = SettlementTerms { queue, retry: target.policy.retry, wait, has_runs, inbox_waits };
 
         // A broker's responses are large enough without gathering, and its claims wait for their capacity.
         let may_gather = target.policy.prefetch == Prefetch::Slots && self.ready.has_backlog(&target);

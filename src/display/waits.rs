@@ -43,8 +43,16 @@ impl WaitRemedies {
         let missing: Vec<_> = waits.iter().flat_map(|wait| &wait.missing).collect();
         let Some(first) = missing.first() else { return Vec::new() };
 
+        let mut advice = Vec::from_iter(missing.iter().find(|message| message.is_from_run).map(|message| {
+            format!(
+                "Look for message {} in the outbox {} first, since its queue may have refused it. If it is blocked \
+                 there, its retry, replacement or skip ends the wait.",
+                message.producer_id, message.source
+            )
+        }));
+
         let repair = self.repair_command();
-        let mut advice = vec![if self.has_declared_producer {
+        advice.push(if self.has_declared_producer {
             format!("To bring back what is missing, run {repair}. All are then applied in order.")
         } else {
             format!(
@@ -52,7 +60,7 @@ impl WaitRemedies {
                  {repair}. All are then applied in order.",
                 first.source
             )
-        }];
+        });
 
         advice.push(match waits {
             [only] => format!("If it is gone for good, go on without it: {}.", self.stop_command(&only.aggregate_id)),

@@ -160,7 +160,7 @@ async fn verify_suspects(
         .await
         .map_err(failed("compare messages"))?;
 
-    for row in rows {
+    for row in rows.into_iter().filter(|row| row.is_late || !row.is_awaited) {
         let finding = match (row.is_late, row.is_repeated, row.is_sent) {
             (true, ..) => Finding::Late,
             (_, true, _) => Finding::SentAgain,

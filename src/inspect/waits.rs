@@ -33,6 +33,8 @@ pub(crate) struct Missing {
     /// `None` if the link had no room for it.
     pub(crate) event_type: Option<String>,
     pub(crate) is_from_topic: bool,
+    /// It shared a request with its successor, so its queue may have refused it.
+    pub(crate) is_from_run: bool,
 }
 
 impl fmt::Display for Missing {
@@ -74,6 +76,7 @@ pub(crate) async fn of_aggregates(store: &Store, aggregates: &[&str]) -> Result<
                 producer_id: row.outbox_id?.to_string(),
                 event_type: row.event_type.clone(),
                 is_from_topic: row.is_from_topic?,
+                is_from_run: row.is_from_run?,
             })
         });
         Wait {

@@ -45,6 +45,7 @@ pub(crate) async fn awaited(store: &Store, aggregates: Option<&[String]>) -> Res
             producer_id: row.outbox_id.to_string(),
             event_type: row.event_type,
             is_from_topic: row.is_from_topic,
+            is_from_run: row.is_from_run,
         };
         match waits.last_mut().filter(|wait| wait.aggregate_id == row.aggregate_id) {
             Some(wait) => wait.missing.push(missing),

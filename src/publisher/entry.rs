@@ -5,9 +5,10 @@ use std::borrow::Cow;
 use chrono::SecondsFormat;
 use tracing::warn;
 
+use super::link::link_of;
 use crate::message::validation::preflight::{self, CREATED_AT, DROPPED_FOR_ROOM, Unsendable};
 use crate::message::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_ATTRIBUTES, OUTBOX_ID, is_trace_header};
-use crate::message::{LINK_HEADER, MOVED_TO_HEADER, Message};
+use crate::message::{MOVED_TO_HEADER, Message};
 
 /// The attribute by which a message names its predecessor.
 const LINK: &str = "outbox-link";
@@ -93,11 +94,6 @@ pub(crate) fn entry(
     })
 }
 
-fn link_of(message: &Message) -> Option<String> {
-    let headers = message.headers_json.contains(LINK_HEADER).then(|| message.headers())?.ok()?;
-    headers.into_iter().find_map(|(name, value)| (name == LINK_HEADER).then_some(value))
-}
-
 /// Adds the link to attributes that may have `max_bytes`. If there is no room, the time of creation moves into
 /// the link, and then the trace context is dropped. An inbox's digest is the same either way.
 ///
@@ -147,6 +143,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::message::LINK_HEADER;
     use crate::message::validation::MAX_BYTES;
 
     const PLAIN_LINK: &str = "shop-7 queue - 5 1 order Placed";

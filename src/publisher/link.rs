@@ -25,6 +25,9 @@ const LOOK_BACK: i64 = 32;
 /// Longer types are left out, so that a link fits the bytes that an enqueue reserves for it.
 const MAX_TYPE_BYTES: usize = 256;
 
+/// In place of `queue`: the message shares its request with its predecessor.
+const RUN: &str = "run";
+
 /// A space separates the fields, and an SNS filter drops a message whose attribute has a quote or a backslash.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'\\').add(b'%');
 
@@ -127,6 +130,37 @@ impl Linker {
     fn destination(&self, message: &Message) -> Option<Destination> {
         (self.route)(message).filter(|destination| destination.link_source().is_some())
     }
+}
+
+/// Marks each message of a request to a queue that follows an earlier one of its aggregate. The queue may accept it
+/// and refuse that one, so its inbox must wait whatever its settings.
+pub(crate) fn mark_runs(request: &mut [Message]) {
+    let runs = request.chunk_by_mut(|one, next| one.aggregate_id == next.aggregate_id);
+    for message in runs.flat_map(|run| &mut run[1..]) {
+        set_way(message, RUN);
+    }
+}
+
+/// Whether its predecessor was to share its request, which is safe only if the link is sent.
+pub(crate) fn is_in_run(message: &Message) -> bool {
+    link_of(message).is_some_and(|link| link.split(' ').nth(1) == Some(RUN))
+}
+
+/// Makes a linked message the notice that it was skipped. An inbox counts that as its arrival, and stores nothing.
+pub(crate) fn mark_as_notice(message: &mut Message) {
+    "outbox:skipped".clone_into(&mut message.event_type);
+    set_way(message, "skip");
+}
+
+fn set_way(message: &mut Message, way: &str) {
+    if let Some(link) = link_of(message) {
+        message.set_header(LINK_HEADER, Some(&link.replacen(" queue ", &format!(" {way} "), 1)));
+    }
+}
+
+pub(crate) fn link_of(message: &Message) -> Option<String> {
+    let headers = message.headers_json.contains(LINK_HEADER).then(|| message.headers())?.ok()?;
+    headers.into_iter().find_map(|(name, value)| (name == LINK_HEADER).then_some(value))
 }
 
 fn format(source: &str, id: MessageId, destination: &Destination, predecessor: Option<&Predecessor>) -> String {

@@ -281,6 +281,10 @@ impl<'r> Replica<'r> {
         let Sighting { now, servers, inbox } = stores.look(declared_name).await?;
         let looked_at = Instant::now();
 
+        if let Err(error) = pair.note_readers(stores, now).await {
+            warn!(%error, "the inbox's state was not noted; without it, its queue gets no runs");
+        }
+
         let is_default = self.reconciler.is_default;
         self.use_key(inbox.as_ref().map(|inbox| ScheduleKey::new(pair, timing, is_default, inbox)));
         let has_lease = self.take_lease(producer).await?;

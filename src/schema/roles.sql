@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 66 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 67 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -22,7 +22,8 @@ BEGIN
                       outbox_discard, outbox_subscription, outbox_direct_consumer, outbox_direct_route, outbox_debt,
                       outbox_repeat, outbox_unhandled, outbox_purge_bound, outbox_watermark, outbox_schedule,
                       outbox_reordered, outbox_absent, outbox_wait, outbox_reading, outbox_call, outbox_remote_type,
-                      outbox_restore, outbox_service, outbox_queue, outbox_failure_text
+                      outbox_restore, outbox_service, outbox_queue, outbox_failure_text, outbox_queue_reader,
+                      outbox_skip_notice
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -136,6 +137,11 @@ GRANT INSERT (event_type, is_acknowledged) ON outbox_discard TO outbox_operator;
 -- What an inbox waits for
 GRANT SELECT ON outbox_absent, outbox_wait, outbox_reading TO outbox_dispatcher, outbox_operator, outbox_reader;
 
+-- Which queues have an inbox that waits, and the skips that such an inbox must learn of
+GRANT SELECT ON outbox_queue_reader TO PUBLIC;
+GRANT INSERT, UPDATE ON outbox_queue_reader TO outbox_dispatcher;
+GRANT SELECT, DELETE ON outbox_skip_notice TO outbox_dispatcher;
+
 -- Calls to a provider. A result is for those who may read payloads.
 GRANT SELECT ON outbox_remote_type, outbox_restore TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT SELECT (message_id, called_at, is_key_expired, answered_at, is_supplied) ON outbox_call
@@ -181,7 +187,7 @@ BEGIN
                 'to create it as a member of outbox_reader, and run this again';
             RETURN;
     END;
-    IF (SELECT max(version) FROM outbox_migrations) <= 66 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 67 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_hold, outbox_replaced FROM outbox_responder;
     END IF;
     GRANT UPDATE (status, available_at, attempts, parked, died_at) ON outbox TO outbox_responder;
@@ -226,23 +232,23 @@ REVOKE ALL ON FUNCTION outbox_accept_server, outbox_add_consumer, outbox_add_deb
     outbox_lacking, outbox_lacks_predecessor, outbox_last_tried, outbox_lease_schedule,
     outbox_leave_route, outbox_list_debts, outbox_lock_aggregates, outbox_lock_call,
     outbox_lock_consumer, outbox_may_precede, outbox_move_refusal, outbox_new_message_insert,
-    outbox_note_answer, outbox_note_tries, outbox_note_watermark, outbox_other_server, outbox_owe,
-    outbox_owe_lost, outbox_owed, outbox_own_identity, outbox_parse, outbox_percent_decode,
-    outbox_percent_encode, outbox_place, outbox_place_next, outbox_protect_gate,
-    outbox_purge_records, outbox_purge_resends, outbox_raise_horizon, outbox_raise_ids,
-    outbox_read_watermark, outbox_recall_sources, outbox_receive, outbox_receive_body,
-    outbox_receive_event, outbox_receive_json, outbox_receive_lock, outbox_receive_parse,
-    outbox_receive_sources, outbox_receive_unhandled_event, outbox_record_cause,
-    outbox_record_failure, outbox_record_purge, outbox_record_reconciliation, outbox_record_routes,
-    outbox_record_service, outbox_recover, outbox_refusal, outbox_refused_gates,
-    outbox_remove_consumer, outbox_rename_consumer, outbox_reopen, outbox_reorder,
-    outbox_reorder_move, outbox_reorder_obstacle, outbox_reorder_plan, outbox_repair,
-    outbox_repaired, outbox_replay_digest, outbox_require_apply, outbox_require_apply_for,
-    outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle, outbox_role_prefix,
-    outbox_route_owes, outbox_route_reaches, outbox_save_schedule, outbox_schedule_key,
-    outbox_server_key, outbox_set_waiting, outbox_settle_move, outbox_split_error,
-    outbox_start_reading, outbox_statement_sees_record, outbox_stop_waiting, outbox_store,
-    outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_event,
+    outbox_note_answer, outbox_note_skip, outbox_note_tries, outbox_note_watermark,
+    outbox_other_server, outbox_owe, outbox_owe_lost, outbox_owed, outbox_own_identity,
+    outbox_parse, outbox_percent_decode, outbox_percent_encode, outbox_place, outbox_place_next,
+    outbox_protect_gate, outbox_purge_records, outbox_purge_resends, outbox_raise_horizon,
+    outbox_raise_ids, outbox_read_watermark, outbox_recall_sources, outbox_receive,
+    outbox_receive_body, outbox_receive_event, outbox_receive_json, outbox_receive_lock,
+    outbox_receive_parse, outbox_receive_sources, outbox_receive_unhandled_event,
+    outbox_record_cause, outbox_record_failure, outbox_record_purge, outbox_record_reconciliation,
+    outbox_record_routes, outbox_record_service, outbox_recover, outbox_refusal,
+    outbox_refused_gates, outbox_remove_consumer, outbox_rename_consumer, outbox_reopen,
+    outbox_reorder, outbox_reorder_move, outbox_reorder_obstacle, outbox_reorder_plan,
+    outbox_repair, outbox_repaired, outbox_replay_digest, outbox_require_apply,
+    outbox_require_apply_for, outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle,
+    outbox_role_prefix, outbox_route_owes, outbox_route_reaches, outbox_save_schedule,
+    outbox_schedule_key, outbox_server_key, outbox_set_waiting, outbox_settle_move,
+    outbox_split_error, outbox_start_reading, outbox_statement_sees_record, outbox_stop_waiting,
+    outbox_store, outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_event,
     outbox_store_gate, outbox_store_insert, outbox_store_lock, outbox_store_lock_ids,
     outbox_store_records, outbox_store_repeat, outbox_store_waits, outbox_stream,
     outbox_suspend_consumer, outbox_test_request, outbox_truncate, outbox_unapplied,

@@ -131,6 +131,11 @@ pub(crate) fn has_sqlstate(error: &sqlx::Error, prefixes: &[&str]) -> bool {
     code.is_some_and(|code| prefixes.iter().any(|prefix| code.starts_with(prefix)))
 }
 
+/// A read-only transaction, a missing privilege, a missing function, or a missing table.
+pub(crate) fn is_refusal(error: &sqlx::Error) -> bool {
+    has_sqlstate(error, &["25006", "42501", "42883", "42P01"])
+}
+
 /// Whether PostgreSQL has denied a privilege, in this error or one of its sources.
 #[cfg(feature = "cli")]
 pub(crate) fn is_denial(error: &(dyn std::error::Error + 'static)) -> bool {

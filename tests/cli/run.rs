@@ -46,7 +46,6 @@ async fn settings_that_would_break_a_promise_are_bad_usage() {
             refused(&["--run-length=0"]),
             refused(&["--concurrency=0"]),
             refused(&["--max-attempts=0"]),
-            refused(&["--group-batching=0"]),
             refused(&["--group-batching=11"]),
         ]
         .join("\n"),
@@ -66,8 +65,6 @@ async fn settings_that_would_break_a_promise_are_bad_usage() {
         stderr: outbox: concurrency is 0: choose 1 or more
         exit 2
         stderr: outbox: max attempts is 0: choose 1 or more
-        exit 2
-        stderr: outbox: group batching 0 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
         exit 2
         stderr: outbox: group batching 11 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
         exit 2

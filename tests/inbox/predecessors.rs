@@ -451,3 +451,55 @@ async fn a_cause_that_schema_52_digested_with_its_link_still_drops_its_replay() 
 
     assert_eq!(inbox.receive(&[last_record(&restored, None).await.0]).await, DUPLICATE);
 }
+
+/// A later one that has shared a request with its predecessor.
+fn in_run(previous: i64, id: i64) -> Value {
+    with_link(ours("a", id), &format!("shop-{id} run - {previous} {LONG_AGO} order Paid"))
+}
+
+/// The notice that this message was skipped.
+fn notice(previous: i64, id: i64) -> Value {
+    let record = with(ours("a", id), EVENT_TYPE, "outbox:skipped");
+    with_link(record, &format!("shop-{id} skip - {previous} {RECENTLY} order Paid"))
+}
+
+async fn awaited_ids(inbox: &Inbox) -> Vec<i64> {
+    let query = sqlx::query_scalar("SELECT outbox_id FROM outbox_absent WHERE state = 'awaited' ORDER BY 1");
+    query.fetch_all(inbox.store.pool()).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_wait_within_a_run_has_no_excuse_and_outlasts_the_setting() {
+    let inbox = having(&[in_run(1, 2)]).await;
+
+    inbox.sql("SELECT outbox_set_waiting(false)").await;
+    inbox.receive(&[in_run(3, 4)]).await;
+
+    assert_eq!(awaited_ids(&inbox).await, [1, 3]);
+}
+
+#[tokio::test]
+async fn a_discarded_message_of_a_run_passes_its_wait_on_although_the_wait_is_off() {
+    let inbox = taking_only_paid().await;
+    inbox.sql("SELECT outbox_set_waiting(false)").await;
+
+    receive_each(&inbox, &[of_other_type(in_run(1, 2)), in_run(2, 3)]).await;
+
+    assert_eq!(awaited_ids(&inbox).await, [1]);
+}
+
+#[tokio::test]
+async fn a_notice_passes_the_wait_on_to_its_predecessor() {
+    let inbox = having(&[first(1), in_run(3, 4)]).await;
+
+    inbox.receive(&[notice(2, 3)]).await;
+
+    assert_eq!(awaited_ids(&inbox).await, [2]);
+}
+
+#[tokio::test]
+async fn an_event_that_is_only_named_like_a_notice_is_stored() {
+    let inbox = Inbox::new().await;
+
+    assert_eq!(inbox.receive(&[with(first(1), EVENT_TYPE, "outbox:skipped")]).await, STORED);
+}

@@ -2,9 +2,10 @@
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use ordered_outbox::NewMessage;
-use ordered_outbox::service::{EventType, Service};
+use ordered_outbox::service::{EventType, ReconcileSchedule, Service};
 use test_support::WithFunction as _;
 use test_support::eventually;
 use test_support::program::{self, Ran};
@@ -12,6 +13,8 @@ use test_support::sqs::{Entry, EntryFault, Fault, Sqs};
 
 use crate::fixture::{App, STEP, Started, book, start};
 use crate::guest::sdk_config;
+
+mod runs;
 
 const QUEUE: &str = "orders.fifo";
 const DEAD_LETTERS: &str = "dead-letters.fifo";
@@ -50,16 +53,24 @@ struct Pipeline {
 
 impl Pipeline {
     async fn start() -> Self {
-        Self::with_sender(|sender| sender).await
+        Self::with_sender(|sender, _| sender).await
     }
 
-    async fn with_sender(configure: impl FnOnce(Service) -> Service) -> Self {
+    /// The sender has a schedule. Returns once its queue gets runs.
+    async fn with_runs() -> Self {
+        let pipeline = Self::with_sender(|sender, consumer| sender.reconcile(schedule_of(consumer))).await;
+        pipeline.until_runs().await;
+        pipeline
+    }
+
+    /// `configure` also gets the consumer.
+    async fn with_sender(configure: impl FnOnce(Service, &App) -> Service) -> Self {
         let (producer, consumer) = tokio::join!(App::new(), App::new());
         let sqs = Sqs::start();
         sqs.create(DEAD_LETTERS, &[]);
         let sender = Service::new("orders", producer.pool.clone()).send_to(sqs.create(QUEUE, &[]));
 
-        let sender = start(configure(sender).aws_config(&sdk_config(&sqs.endpoint()))).await;
+        let sender = start(configure(sender, &consumer).aws_config(&sdk_config(&sqs.endpoint()))).await;
         let receiver = start_receiver(&consumer, &sqs).await;
         Self { sender, receiver, producer, consumer, sqs }
     }
@@ -131,6 +142,11 @@ impl Pipeline {
         let ran = self.run_repair().await;
         assert_eq!(ran.code, 0, "{ran}");
     }
+}
+
+fn schedule_of(consumer: &App) -> ReconcileSchedule {
+    let schedule = ReconcileSchedule::new("ledger", consumer.database.url()).inbox_schema("ledger");
+    schedule.short_every(Some(Duration::from_millis(200)))
 }
 
 /// Returns once it reads the queue.
@@ -231,7 +247,7 @@ async fn redriven_events_take_their_places_without_a_command() {
 
 #[tokio::test]
 async fn refused_entries_of_a_batch_take_their_places_without_a_command() {
-    let pipeline = Pipeline::with_sender(|sender| sender.configure(|config| config.group_batching = 10)).await;
+    let pipeline = Pipeline::with_sender(|sender, _| sender.configure(|config| config.group_batching = 10)).await;
     let mut refused = HashSet::new();
     pipeline.sqs.script(move |request| {
         let refuse_one_in_ten = |entry: &Entry| {
@@ -251,7 +267,7 @@ async fn refused_entries_of_a_batch_take_their_places_without_a_command() {
 /// What a repair stores has no link, so nothing would make it wait.
 #[tokio::test]
 async fn a_repair_stores_nothing_ahead_of_a_refused_entry() {
-    let pipeline = Pipeline::with_sender(|sender| sender.configure(|config| config.group_batching = 10)).await;
+    let pipeline = Pipeline::with_sender(|sender, _| sender.configure(|config| config.group_batching = 10)).await;
     pipeline.send(STEP, 1..=1).await;
     pipeline.assert_applied([1; ORDERS]).await;
 

@@ -454,7 +454,7 @@ const PEOPLES: &[Guard] = &[
         arguments: "UNTOUCHED, UNTOUCHED, array_fill(true, ARRAY[1000])",
         given: "",
         leads: "outbox_pkey",
-        others: &["outbox_audit_name"],
+        others: &["outbox_audit_name", "outbox_queue_reader_pkey"],
         rows: 2_100,
         buffers: 20_000,
     },
@@ -782,7 +782,7 @@ async fn the_order_check_of_a_retry_reads_only_its_aggregate() {
         arguments: "'{10}'",
         given: "",
         leads: "outbox_pkey",
-        others: &["outbox_done_by_aggregate", "outbox_unfinished"],
+        others: &["outbox_done_by_aggregate", "outbox_queue_reader_pkey", "outbox_unfinished"],
         rows: 10,
         buffers: 30,
     };

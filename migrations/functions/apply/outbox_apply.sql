@@ -27,7 +27,9 @@ DECLARE
     setting text;
     required_types text[];
 BEGIN
-    IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]{1,18}(?:-r[0-9]{1,9})?$') IS NOT TRUE
+    -- A pattern with counted repetitions would take a tenth of this function's time.
+    IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]+(?:-r[0-9]+)?$'
+        AND length(split_part(suffix, '-r', 1)) <= 18 AND length(split_part(suffix, '-r', 2)) <= 9) IS NOT TRUE
     THEN
         PERFORM outbox_apply_reject_key(key, own_source);
     END IF;

@@ -2,7 +2,7 @@
 -- under the guards of its aggregates. It notes what they lack, and starts their waits.
 --
 -- A message's `link` is the name of its queue, followed by its attribute outbox-link. So its fields are:
---   1 the queue      2 SOURCE-ID      3 `queue` or `topic`      4 the time of its creation, or `-`
+--   1 the queue      2 SOURCE-ID      3 `queue`, `topic`, `run` or `skip`      4 the time of its creation, or `-`
 --   5 the predecessor's id      6 when that was first tried, in microseconds
 --   7 its aggregate type        8 its event type
 -- The first message of an aggregate ends with field 4.
@@ -32,7 +32,7 @@ BEGIN
            OR m.link IS NOT NULL AND NOT EXISTS (
                   SELECT FROM outbox_reading AS r
                   WHERE r.queue = split_part(m.link, ' ', 1) COLLATE "C"
-                    AND r.stream = CASE WHEN split_part(m.link, ' ', 3) = 'queue' THEN ''
+                    AND r.stream = CASE WHEN split_part(m.link, ' ', 3) <> 'topic' THEN ''
                                         ELSE outbox_stream(m.source, messages[m.place].aggregate_type,
                                                            messages[m.place].event_type) END COLLATE "C"
                   OFFSET 0)
@@ -47,10 +47,10 @@ BEGIN
     -- Sorted, because a concurrent store may insert the same rows. A discarded type is not being read.
     INSERT INTO outbox_reading (queue, stream)
     SELECT DISTINCT split_part(m.link, ' ', 1),
-           CASE WHEN split_part(m.link, ' ', 3) = 'queue' THEN ''
+           CASE WHEN split_part(m.link, ' ', 3) <> 'topic' THEN ''
                 ELSE outbox_stream(m.source, m.aggregate_type, m.event_type) END
     FROM unnest(messages) AS m
-    WHERE split_part(m.link, ' ', 3) = 'queue' OR m.link IS NOT NULL AND m.payload IS NOT NULL
+    WHERE split_part(m.link, ' ', 3) <> 'topic' OR m.link IS NOT NULL AND m.payload IS NOT NULL
     ORDER BY 1, 2
     ON CONFLICT DO NOTHING;
 
@@ -65,10 +65,10 @@ BEGIN
         END IF;
 
         IF split_part(message.link, ' ', 5) <> '' AND outbox_lacks_predecessor(message) THEN
-            INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state, event_type, is_from_topic)
+            INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state, event_type, is_from_topic, is_from_run)
             VALUES (message.aggregate_id, message.source, split_part(message.link, ' ', 5)::bigint, 'awaited',
                     outbox_percent_decode(nullif(split_part(message.link, ' ', 8), '')),
-                    split_part(message.link, ' ', 3) = 'topic');
+                    split_part(message.link, ' ', 3) = 'topic', split_part(message.link, ' ', 3) = 'run');
         END IF;
     END LOOP;
 

@@ -8,6 +8,8 @@ LANGUAGE plpgsql AS $$
 DECLARE
     sources CONSTANT text[] := ARRAY[message.source, 'outbox:unknown'];
     link CONSTANT text[] := string_to_array(message.link, ' ');
+    -- The two shared a request, so the producer relies on this wait, whatever the inbox's setting.
+    is_from_run CONSTANT boolean := link[3] = 'run';
     previous_id CONSTANT bigint := link[5];
     previous_tried_at CONSTANT timestamptz := to_timestamp(link[6]::bigint / 1000000.0);
     previous_type CONSTANT text := outbox_percent_decode(link[8]);
@@ -23,7 +25,7 @@ BEGIN
     UNION ALL
     SELECT FROM outbox_absent AS a
     WHERE a.aggregate_id = message.aggregate_id AND a.source = ANY (sources) AND a.outbox_id = previous_id;
-    IF FOUND OR EXISTS (SELECT FROM outbox_identity AS i WHERE NOT i.waits_for_predecessors) THEN
+    IF FOUND OR NOT is_from_run AND EXISTS (SELECT FROM outbox_identity AS i WHERE NOT i.waits_for_predecessors) THEN
         RETURN false;
     END IF;
 
@@ -37,6 +39,8 @@ BEGIN
       AND a.state = 'discarded' AND a.noted_at = now();
     IF NOT FOUND THEN
         RETURN false;
+    ELSIF is_from_run THEN
+        RETURN true;
     END IF;
 
     -- The record of a discard expires without a trace, after 30 days at the earliest.

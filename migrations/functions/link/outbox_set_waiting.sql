@@ -1,4 +1,4 @@
--- The inbox's dispatchers then end the open waits, through outbox_place_next.
+-- The inbox's dispatchers then end the open waits, through outbox_place_next. Those within a run remain.
 --
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_set_waiting(waits boolean) RETURNS void LANGUAGE plpgsql
@@ -13,7 +13,7 @@ BEGIN
     IF FOUND THEN
         PERFORM outbox_receive_lock(has_sourceless => true, has_foreign => false);
     END IF;
-    DELETE FROM outbox_absent AS a WHERE a.state = 'awaited';
+    DELETE FROM outbox_absent AS a WHERE a.state = 'awaited' AND NOT a.is_from_run;
 END
 $$;
 

@@ -77,7 +77,8 @@ BEGIN
         -- A link differs between two sends, so it is not part of the digest either. One that names another
         -- message was copied from that, and is an ordinary header.
         link := headers ->> 'outbox-link';
-        IF link ~ '^[!-~]+-[0-9]+ (?:queue|topic) [!-~]+(?: [1-9][0-9]* [0-9]+(?: [!-~]+)*)?$' AND length(link) <= 1024
+        IF link ~ '^[!-~]+-[0-9]+ (?:queue|topic|run|skip) [!-~]+(?: [1-9][0-9]* [0-9]+(?: [!-~]+)*)?$'
+            AND length(link) <= 1024
             AND split_part(split_part(link, ' ', 1), '-', -1) = producer_id
             AND length(split_part(link, ' ', 4)) <= 18 AND length(split_part(link, ' ', 5)) <= 17
             -- Padded, they compare as numbers do.

@@ -14,6 +14,7 @@ BEGIN
         DELETE FROM outbox_unhandled WHERE true;
         DELETE FROM outbox_reordered WHERE true;
         DELETE FROM outbox_wait WHERE true;
+        DELETE FROM outbox_skip_notice WHERE true;
         DELETE FROM outbox_absent WHERE state = 'awaited';
         RETURN NULL;
     END IF;
@@ -31,6 +32,9 @@ BEGIN
     END IF;
     IF EXISTS (SELECT FROM outbox_call) THEN
         DELETE FROM outbox_call AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_skip_notice) THEN
+        DELETE FROM outbox_skip_notice AS n WHERE n.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     END IF;
     IF EXISTS (SELECT FROM outbox_repeat) THEN
         UPDATE outbox_repeat AS p SET body = NULL WHERE p.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));

@@ -21,6 +21,7 @@ DECLARE
     has_moved boolean;
     subscribed text[];
     unversioned text;
+    is_discarded boolean;
     discarded text[];
     discard outbox_incoming;
     -- Those that came through a queue. A successor can name them.
@@ -65,21 +66,28 @@ BEGIN
     END IF;
 
     FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
-        IF subscribed <> '{}' THEN
+        -- A notice stands in for a message that its producer has skipped, and counts as a discard of that.
+        is_discarded := event_types[place] = 'outbox:skipped'
+            AND split_part(message_headers[place] ->> 'outbox:link', ' ', 3) = 'skip';
+        IF subscribed <> '{}' AND is_discarded IS NOT TRUE THEN
             unversioned := regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '');
             -- A message without a type may have lost it on its way. Nothing could resend an external one.
             IF NOT are_external AND unversioned <> ALL (subscribed || 'unknown'::text) THEN
                 discarded := array_append(discarded, unversioned);
-                IF deduplication_ids IS NOT NULL AND from_kafka[place] IS NULL AND outbox_ids[place] IS NOT NULL THEN
-                    discard.source := sources[place];
-                    discard.outbox_id := outbox_ids[place];
-                    discard.aggregate_id := aggregate_ids[place];
-                    discard.link := message_headers[place] ->> 'outbox:link';
-                    discards := array_append(discards, discard);
-                END IF;
-                CONTINUE;
+                is_discarded := true;
             END IF;
         END IF;
+        IF is_discarded THEN
+            IF deduplication_ids IS NOT NULL AND from_kafka[place] IS NULL AND outbox_ids[place] IS NOT NULL THEN
+                discard.source := sources[place];
+                discard.outbox_id := outbox_ids[place];
+                discard.aggregate_id := aggregate_ids[place];
+                discard.link := message_headers[place] ->> 'outbox:link';
+                discards := array_append(discards, discard);
+            END IF;
+            CONTINUE;
+        END IF;
+
         message.source := sources[place];
         message.producer_id := producer_ids[place];
         message.outbox_id := outbox_ids[place];

@@ -24,6 +24,7 @@ use crate::model::bottleneck::{Bottleneck, HandlerLoad};
 use crate::model::check::Check;
 use crate::model::target::HoldKind;
 use crate::registry::lease::{RouteConflict, RouteLease};
+use crate::registry::readers::{self, QueueReader, RunObstacle};
 use crate::registry::{InTrouble, WaitsForRoute};
 use crate::repair::resend;
 use crate::repair::resend::records::Resend;
@@ -50,6 +51,9 @@ struct Document<'a> {
     /// Of direct routes. What they are owed counts as done in `stats`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     inboxes_behind: Vec<InboxReport>,
+    /// Of each SQS queue that a running dispatcher sends to.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    queue_readers: Vec<QueueReader>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     handlers: Vec<HandlerReport>,
     /// The ten oldest that fail at a handler.
@@ -179,6 +183,7 @@ async fn print(remedies: WaitRemedies, database: &DatabaseArgs, output: Output) 
         waits: waits.oldest.iter().map(|wait| remedies.document(wait)).collect(),
         troubles,
         inboxes_behind: behind.into_iter().map(InboxReport::new).collect(),
+        queue_readers: readers::of_routes(&store, &leases).await?,
         handlers: handler_reports(&leases),
         failing_messages: inspect::failing(&store, None).await?,
         blocking_sessions: inbox::blockers(&store).await?,
@@ -218,6 +223,7 @@ fn text(
         waits: _,
         troubles,
         inboxes_behind,
+        queue_readers,
         handlers,
         failing_messages,
         blocking_sessions,
@@ -282,6 +288,7 @@ fn text(
     if !troubles.is_empty() {
         parts.push(failures(troubles));
     }
+    parts.extend(queue_readers.iter().map(runs_text));
     if !handlers.is_empty() {
         parts.push(handlers_text(handlers));
     }
@@ -317,6 +324,19 @@ fn what_is_left(stats: &Stats, is_owed: bool) -> String {
     };
 
     if is_owed { format!("{left}, but an inbox is owed done messages") } else { left }
+}
+
+/// What the default of `group-batching` means for one queue.
+fn runs_text(QueueReader { queue, inbox, obstacle, .. }: &QueueReader) -> String {
+    let inbox = inbox.as_deref().unwrap_or_default();
+    let reason = match obstacle {
+        None => return one_line(&format!("{queue} can get an aggregate's run in one request, since {inbox} waits")),
+        Some(RunObstacle::Unseen) => "no scheduled reconciliation has seen its inbox within five minutes".to_owned(),
+        Some(RunObstacle::NoInbox) => format!("{inbox} is no inbox"),
+        Some(RunObstacle::OldSchema) => format!("{inbox} is not migrated yet"),
+        Some(RunObstacle::NotReading) => format!("no running receiver of {inbox} was reading it at the last look"),
+    };
+    one_line(&format!("by default, {queue} gets one message of an aggregate per request, since {reason}"))
 }
 
 fn discards_text(discards: &[Discard]) -> String {

@@ -41,8 +41,8 @@ pub(crate) struct SettingsArgs {
     #[arg(long, env = "OUTBOX_RUN_LENGTH", hide_env_values = true, value_name = "MESSAGES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.run_length))]
     run_length: u32,
-    /// Maximum messages of one aggregate per request, 1 to 10; above 1, a partial failure can break the
-    /// order. Inboxes and webhooks ignore it
+    /// Maximum messages of one aggregate per request to a broker, up to 10; above 1, only an inbox keeps
+    /// their order. 0 is 10 for an SQS queue whose inbox is known, and otherwise 1
     #[arg(long, env = "OUTBOX_GROUP_BATCHING", hide_env_values = true, value_name = "MESSAGES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.group_batching))]
     group_batching: u32,

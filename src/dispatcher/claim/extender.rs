@@ -55,8 +55,13 @@ impl Extender {
             server: ServerStart::default(),
             budget: 2 * config.batch_size as usize,
             run_length: config.run_length as usize,
-            group_batching: config.group_batching as usize,
+            group_batching: 1,
         }
+    }
+
+    /// Lets extensions be multiples of what one request takes of a lane.
+    pub(super) fn follow_group_batching(&mut self, messages: usize) {
+        self.group_batching = messages.max(1);
     }
 
     /// Registers the lanes of a claim whose heads are `continued`.

@@ -35,10 +35,14 @@ pub struct ClaimRequest {
 impl ClaimRequest {
     /// The queue of each aggregate type, as claim.sql expects it.
     pub(super) fn routes(&self) -> Value {
-        let queues =
-            self.queues.iter().map(|of| (of.aggregate_type.clone().unwrap_or_default(), of.queue.clone().into()));
-        queues.chain(self.except.iter().map(|aggregate_type| (aggregate_type.clone(), Value::Null))).collect()
+        routes_as_json(&self.queues, &self.except)
     }
+}
+
+/// The parameter `routes` of rules.sql. The types in `except` have no queue for now.
+pub(in crate::dispatcher) fn routes_as_json(queues: &[QueueOf], except: &[String]) -> Value {
+    let queues = queues.iter().map(|of| (of.aggregate_type.clone().unwrap_or_default(), of.queue.clone().into()));
+    queues.chain(except.iter().map(|aggregate_type| (aggregate_type.clone(), Value::Null))).collect()
 }
 
 /// The queue of an aggregate type.

@@ -79,6 +79,11 @@ impl Destinations {
         Arc::clone(target)
     }
 
+    /// The SQS queues, which may have an inbox that waits.
+    pub(in crate::dispatcher) fn linked_queues(&self) -> Vec<Arc<DestinationState>> {
+        lock(&self.targets).values().filter(|target| target.is_linked_queue()).cloned().collect()
+    }
+
     fn new_target(&self, destination: &Destination, publisher: &impl Publisher) -> DestinationState {
         let policy = Policy::of(publisher, destination);
         let now = Instant::now();
@@ -106,6 +111,7 @@ impl Destinations {
             bottleneck: (policy.prefetch == Prefetch::Slots).then(|| BottleneckMeter::new(now)),
             failures: FailureRun::default(),
             paused_until: None,
+            inbox_waits_until: None,
         };
         metrics::queue_known(destination.label());
         state.export(destination, now);

@@ -46,7 +46,7 @@ pub(crate) struct Policy {
 pub(crate) enum Packing {
     /// One message.
     Single,
-    /// The heads of lanes, and their successors only with group batching.
+    /// The heads of lanes, and their successors only with group batching or for an inbox that waits.
     Heads,
     /// Whole runs.
     Runs,

@@ -75,7 +75,7 @@ impl DestinationLanes {
         let limits = Limits { entries: limits.entries.clamp(1, size.messages), ..limits };
 
         // A broker can accept a message after an earlier one of the same request has failed. So it gets
-        // one message of each aggregate (P2), unless the user has chosen group batching.
+        // one message of each aggregate (P2), unless an inbox restores their order, or the user has chosen so.
         self.per_lane = if packing == Packing::Heads { group_batching } else { limits.entries };
 
         if packing == Packing::Heads
@@ -89,7 +89,7 @@ impl DestinationLanes {
         let mut reserved = 0;
         let lanes = self.lanes.iter().take(size.lanes).take_while(|lane| {
             let has_room = reserved < limits.entries;
-            reserved += if packing.has_runs() { lane.run_length() } else { 1 };
+            reserved += lane.run_length().min(self.per_lane);
             has_room && !goes_alone(lane)
         });
         let fitting = limits.fit(lanes.map(|lane| lane.head().map_or(0, |head| publisher.size(head))));
@@ -168,6 +168,7 @@ impl ReadyLanes {
             let access = if queue.lanes.is_empty() { SendAccess::Denied } else { access(&queue.target) };
             match access {
                 SendAccess::Concurrency(concurrency_limit) if queue.in_flight < concurrency_limit => {
+                    let group_batching = queue.target.group_batching(group_batching, taken_at);
                     let starts =
                         queue.bring_forward_startable(taken_at) && !queue.lingers(publisher, group_batching, taken_at);
                     starts.then_some((at, access))
@@ -179,6 +180,7 @@ impl ReadyLanes {
         self.turn = at + 1;
 
         let queue = &mut self.queues[at];
+        let group_batching = queue.target.group_batching(group_batching, taken_at);
         let shares = match access {
             SendAccess::Concurrency(slots) => queue.pack(publisher, group_batching, slots - queue.in_flight, taken_at),
             _ => queue.take_probe(),
@@ -247,8 +249,10 @@ impl ReadyLanes {
     pub(super) fn load(&self) -> PublishLoad {
         let queues = || self.queues.iter().filter(|queue| !queue.target.is_for_event_type());
         let timed = || queues().filter_map(|queue| Some((queue, queue.linger.round_trip()?)));
+        let is_broker = |queue: &DestinationLanes| queue.target.policy.packing == Packing::Heads;
         PublishLoad {
             waiting: queues().map(|queue| queue.lanes.len()).sum(),
+            group_batching: queues().filter(|queue| is_broker(queue)).map(|queue| queue.per_lane).max().unwrap_or(1),
             per_message: timed().map(|(queue, round_trip)| round_trip / queue.per_lane as u32).min(),
             gather: timed().map(|(queue, round_trip)| queue.target.policy.gather(round_trip)).min(),
         }
@@ -369,14 +373,29 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_head_precedes_any_second_message() {
+    async fn further_heads_leave_a_run_its_room() {
         let (queue, mut ready) = (target("recording"), ReadyLanes::default());
-        (0..9).for_each(|lane| ready.push(&queue, lane_of_three(lane * 10)));
-        assert_eq!(
-            take_up_to(&mut ready, 9, 3),
-            Some(("recording".into(), vec![1, 2, 11, 21, 31, 41, 51, 61, 71, 81]))
-        );
-        assert_eq!(take_up_to(&mut ready, 9, 3), None, "a lane in flight is not ready");
+        (0..5).for_each(|lane| ready.push(&queue, lane_of_three(lane * 10)));
+        let first = vec![1, 2, 3, 11, 12, 13, 21, 22, 31, 32];
+        assert_eq!(take_up_to(&mut ready, 9, 3), Some(("recording".into(), first)));
+        assert_eq!(take_up_to(&mut ready, 9, 3), Some(("recording".into(), vec![41, 42, 43])));
+    }
+
+    // P2
+    #[tokio::test(start_paused = true)]
+    async fn by_default_runs_go_only_while_an_inbox_is_known_to_wait() {
+        let (queue, mut ready) = (target("recording"), ReadyLanes::default());
+        let mut take_new = |base| {
+            ready.push(&queue, lane_of_three(base));
+            take_up_to(&mut ready, 9, 0).unwrap().1
+        };
+        assert_eq!(take_new(0), [1]);
+
+        queue.set_inbox_waits_until(Some(Instant::now() + Duration::from_secs(1)));
+        assert_eq!(take_new(10), [11, 12, 13]);
+
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(take_new(20), [21]);
     }
 
     #[tokio::test]

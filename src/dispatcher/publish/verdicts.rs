@@ -38,6 +38,8 @@ pub(super) struct SettlementTerms {
     pub(super) wait: Duration,
     /// Whether the request may have had several messages of one aggregate, and stopped among them.
     pub(super) has_runs: bool,
+    /// Whether an inbox waits for a message that a later one of the request has overtaken.
+    pub(super) inbox_waits: bool,
 }
 
 /// The index from which a lane's messages are sent again without a verdict, or their number if none is.
@@ -115,8 +117,10 @@ impl Verdicts {
         mut lane: Lane,
         terms: &SettlementTerms,
     ) -> LaneStep {
-        let outcomes: Vec<_> = tried.iter().map(|tried| (&tried.message, &tried.outcome)).collect();
-        self.summary.order_gaps += report_gaps(&outcomes);
+        if !terms.inbox_waits {
+            let outcomes: Vec<_> = tried.iter().map(|tried| (&tried.message, &tried.outcome)).collect();
+            self.summary.order_gaps += report_gaps(&outcomes);
+        }
 
         // What was throttled or never started gets no verdict. It returns to the front of its lane.
         let to_repeat = tried.split_off(first_to_repeat(&tried, terms));

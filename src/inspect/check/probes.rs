@@ -192,6 +192,8 @@ fn dispatcher() -> Vec<Probe> {
         run("record destinations", query_file!("src/registry/sql/destinations_known.sql", NO_TEXTS, NO_TEXTS, "", "")),
         explain("expire destinations", query_file!("src/registry/sql/destinations_forgotten.sql")),
         explain("record an outage", query_file!("src/registry/sql/trouble_found.sql", "", "", "", "", "", 0.0, 0.0)),
+        run("end notices", query_file!("src/dispatcher/sql/skip_notices_end.sql", NO_IDS)),
+        explain("note a reader", query_file!("src/registry/sql/queue_reader_note.sql", "", "", "", "", EPOCH, 0.0)),
         run("end an outage", query_file!("src/registry/sql/trouble_over.sql", "", "", "")),
         explain("record a topic", query_file!("src/transport/kafka/sql/layout_record.sql", "", "", 0)),
     ];

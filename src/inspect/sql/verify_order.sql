@@ -16,6 +16,10 @@ SELECT earlier.id AS "id!",
        later.first_tried_at IS NOT NULL
            AND earlier.created_at <> later.created_at
            AND coalesce(earlier.first_tried_at > later.first_tried_at, earlier.status <> 'done') AS "is_late!",
+       -- The later one went to an inbox that waits for its predecessor.
+       EXISTS (SELECT FROM outbox_queue_reader AS r
+               WHERE r.queue = later.queue AND r.waits_since <= later.done_at
+                 AND later.first_tried_at <= r.waits_until) AS "is_awaited!",
        earlier.lease_version > 1
            AND (coalesce(earlier.first_tried_at = later.first_tried_at, false)
                 OR coalesce(later.first_tried_at BETWEEN earlier.first_tried_at AND earlier.lease_expired_at, false)
@@ -34,7 +38,8 @@ CROSS JOIN LATERAL (
     LIMIT 1
 ) AS earlier
 CROSS JOIN LATERAL (
-    SELECT o.id, o.aggregate_id, o.status, o.skip_reason, o.created_at, o.first_tried_at, o.queue, o.broker_sequence
+    SELECT o.id, o.aggregate_id, o.status, o.skip_reason, o.created_at, o.first_tried_at, o.queue, o.broker_sequence,
+           o.done_at
     FROM outbox AS o
     WHERE o.id = pair.later_id
     LIMIT 1

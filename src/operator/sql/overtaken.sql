@@ -26,14 +26,19 @@ SELECT d.aggregate_id AS "aggregate_id!",
        bool_or(later.status = 'processing') AS "is_on_its_way!"
 FROM dead AS d
 CROSS JOIN LATERAL (
-    (SELECT o.id, o.status
-     FROM outbox AS o
-     WHERE (o.aggregate_id, o.id) > (d.aggregate_id, d.first_id)
-       AND (o.aggregate_id, o.id) <= (d.aggregate_id, d.newest_id)
-       -- Without statistics, IS NULL looks so selective that the planner would sort the aggregate.
-       AND o.status LIKE 'done' AND num_nulls(o.skip_reason) <> 0
-     ORDER BY o.aggregate_id DESC, o.id DESC
-     LIMIT 1)
+    (SELECT sent.id, sent.status
+     FROM (SELECT o.id, o.status, o.queue, o.first_tried_at, o.done_at
+           FROM outbox AS o
+           WHERE (o.aggregate_id, o.id) > (d.aggregate_id, d.first_id)
+             AND (o.aggregate_id, o.id) <= (d.aggregate_id, d.newest_id)
+             -- Without statistics, IS NULL looks so selective that the planner would sort the aggregate.
+             AND o.status LIKE 'done' AND num_nulls(o.skip_reason) <> 0
+           ORDER BY o.aggregate_id DESC, o.id DESC
+           LIMIT 1) AS sent
+     -- An inbox that waits applies none of them before the dead one.
+     WHERE NOT EXISTS (
+         SELECT FROM outbox_queue_reader AS r
+         WHERE r.queue = sent.queue AND r.waits_since <= sent.done_at AND sent.first_tried_at <= r.waits_until))
     UNION ALL
     (SELECT o.id, o.status
      FROM outbox AS o

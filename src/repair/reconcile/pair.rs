@@ -14,6 +14,7 @@ use super::sides::SettingNames;
 use super::{ReconcileError, Reconciliation, server};
 use crate::inbox::subscription::{self, Subscription};
 use crate::inspect::surroundings::Surroundings;
+use crate::registry::readers;
 use crate::store::{Login, Store, StoreError};
 use crate::transport::inbox::watermark;
 use crate::{inbox, inspect, schema};
@@ -143,6 +144,14 @@ impl Pair {
                 Err(ReconcileError::Mismatch(format!("the consumer's database: {problem}")))
             }
         }
+    }
+
+    /// Lets the producer's dispatchers know whether the consumer waits behind its queues. `now` is the producer's time
+    /// from before this call.
+    pub(crate) async fn note_readers(&self, stores: &Stores, now: DateTime<Utc>) -> Result<(), StoreError> {
+        let Some(DeclaredPair { inbox, routes: Some(routes), .. }) = &self.declared else { return Ok(()) };
+        let [producer, consumer] = [&stores.producer, &stores.consumer].map(|store| store.clone().with_query_timeout());
+        readers::note(&producer, &consumer, inbox, &routes.destinations, now).await
     }
 
     /// Fails if the inbox discards event types that it should take, which no comparison would show.

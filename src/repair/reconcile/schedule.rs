@@ -7,17 +7,13 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chrono::{DateTime, Utc};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use sqlx::error::DatabaseError;
 use sqlx::types::Json;
 
 use super::pair::{InboxIdentity, Pair};
 use super::progress::{Progress, ServerIds, Timing};
 use super::scope::Scope;
 use crate::model::moment::Moment;
-use crate::store::{Store, StoreError, failed};
-
-/// A read-only transaction, a missing privilege, a missing function, and a missing table.
-const REFUSALS: [&str; 4] = ["25006", "42501", "42883", "42P01"];
+use crate::store::{Store, StoreError, failed, is_refusal};
 
 /// Identifies the schedules that can share their work: those with the same inbox, filters and intervals.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,11 +105,6 @@ pub(crate) async fn first_run(store: &Store, inbox: &InboxIdentity) -> Result<Op
         Err(error) if is_refusal(&error) => Ok(None),
         result => result.map_err(failed("read the first run of the schedule")),
     }
-}
-
-fn is_refusal(error: &sqlx::Error) -> bool {
-    let code = error.as_database_error().and_then(DatabaseError::code);
-    code.is_some_and(|code| REFUSALS.contains(&&*code))
 }
 
 /// Returns false, and writes nothing, if another process has taken the lease.

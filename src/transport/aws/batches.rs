@@ -12,6 +12,7 @@ use crate::model::outcome::Outcome;
 use crate::model::publish_error::Origin;
 use crate::publisher::Destination;
 use crate::publisher::entry::{Entry, entry};
+use crate::publisher::link::is_in_run;
 use crate::publisher::rejection::Rejection;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
@@ -113,6 +114,11 @@ impl<S: Service> Batches<S> {
             .enumerate()
             .map(|(place, message)| match rejection(message).map_or_else(|| self.entry(place, message, limit), Err) {
                 _ if held_back.contains(&message.aggregate_id) => Some(Outcome::Untried),
+                // Nothing would make it wait if the earlier message is refused (P2).
+                Ok(entry) if !entry.has_link() && follows_own(&messages[..place], message) => {
+                    held_back.insert(&message.aggregate_id);
+                    Some(Outcome::Withheld)
+                }
                 Ok(entry) => {
                     self.count_if_unlinked(destination, message, &entry);
                     entries.push(entry);
@@ -197,6 +203,11 @@ impl<S: Service> Batches<S> {
             Err(failed) => failed.outcome(),
         }
     }
+}
+
+/// Whether this message continues a run that the `earlier` ones of its request have begun.
+fn follows_own(earlier: &[Message], message: &Message) -> bool {
+    earlier.last().is_some_and(|last| last.aggregate_id == message.aggregate_id) && is_in_run(message)
 }
 
 /// Indicates a bug, so it must not be a permanent failure.

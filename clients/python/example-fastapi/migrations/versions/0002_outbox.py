@@ -5,5 +5,5 @@ down_revision = "0001"
 
 
 def upgrade():
-    migrate_outbox("messages", version=66)
-    migrate_inbox(version=66)
+    migrate_outbox("messages", version=67)
+    migrate_inbox(version=67)

@@ -15,12 +15,12 @@ class Shop {
 
     @Bean
     FlywayMigration outboxMigration() {
-        return FlywayMigration.outbox("2", "public", 66);
+        return FlywayMigration.outbox("2", "public", 67);
     }
 
     @Bean
     FlywayMigration inboxMigration() {
-        return FlywayMigration.inbox("3", "inbox", 66);
+        return FlywayMigration.inbox("3", "inbox", 67);
     }
 
     @Bean

@@ -1,0 +1,117 @@
+//! Tells an inbox that a message was skipped, since it may have that message's successors and wait for it (P3).
+//!
+//! A *notice* takes the message's place in the queue, with its id and its link, but without its contents. So the
+//! inbox still waits for whatever precedes it, and the queue drops the notice if it has just accepted the message.
+//! A repeated or late one changes nothing, so a notice needs no lease.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, timeout};
+
+use super::Task;
+use super::route_lease::ClaimableTypes;
+use crate::dispatcher::claim::request::routes_as_json;
+use crate::dispatcher::shared::SharedState;
+use crate::message::{Message, MessageId};
+use crate::model::outcome::Outcome;
+use crate::publisher::{Publisher, link};
+use crate::store::{StoreError, failed, statement};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The notices of one step, which are sent at once.
+const PAGE: usize = 20;
+
+pub(in crate::dispatcher) struct Notices<P> {
+    shared: SharedState,
+    publisher: Arc<P>,
+    /// Those that cannot be sent yet must not keep the others back.
+    after: MessageId,
+}
+
+impl<P: Publisher> Notices<P> {
+    pub(in crate::dispatcher) fn new(shared: &SharedState, publisher: Arc<P>) -> Self {
+        Self { shared: shared.clone(), publisher, after: 0 }
+    }
+
+    /// The next page of skipped messages that nothing unfinished precedes, without their contents.
+    async fn due(&mut self) -> Result<Vec<Message>, StoreError> {
+        let SharedState { store, queues, routes, .. } = &self.shared;
+        // A paused copy, or a dispatcher in a route conflict, must send nothing.
+        let ClaimableTypes::AllExcept(in_conflict) = routes.permit().await?.types else { return Ok(Vec::new()) };
+
+        let routes = routes_as_json(queues, &in_conflict);
+        let query = statement!(skip_notices, routes = routes, after = self.after, max_rows = PAGE as i64);
+        let rows = query.fetch_all(store.executor()).await.map_err(failed("list the notices of skips"))?;
+        self.after = rows.get(PAGE - 1).map_or(0, |last| last.id);
+
+        let notices = rows.into_iter().map(|row| Message {
+            id: row.id,
+            aggregate_type: row.aggregate_type,
+            aggregate_id: row.aggregate_id,
+            event_type: row.event_type,
+            created_at: row.created_at,
+            payload: "null".to_owned(),
+            headers_json: "{}".to_owned(),
+            ..Message::default()
+        });
+        Ok(notices.collect())
+    }
+
+    /// Returns whether this notice is finished: sent, impossible, or of no use.
+    async fn send(&self, mut notice: Message) -> bool {
+        let Some(destination) = self.publisher.destination(&notice) else { return false };
+        let target = self.shared.destinations.target(&destination, &*self.publisher);
+        if !target.is_linked_queue() {
+            return true;
+        }
+        // Any other reader would take it for an event.
+        if !target.has_waiting_inbox(Instant::now()) || !target.is_closed() {
+            return false;
+        }
+
+        link::mark_as_notice(&mut notice);
+        let request = [notice];
+        let outcomes =
+            timeout(self.shared.config.publish_timeout, self.publisher.publish(&destination, &request)).await;
+        matches!(outcomes.as_deref(), Ok([Outcome::Published { .. } | Outcome::Permanent { .. }]))
+    }
+}
+
+impl<P: Publisher> Task for Notices<P> {
+    const NAME: &'static str = "notices";
+    const JITTER: f64 = 0.5;
+    const IS_PROMPT: bool = false;
+
+    async fn step(&mut self) -> Result<Duration, StoreError> {
+        let queues = self.shared.destinations.linked_queues();
+        if !queues.iter().any(|queue| queue.has_waiting_inbox(Instant::now())) {
+            return Ok(INTERVAL);
+        }
+        let mut notices = self.due().await?;
+        if notices.is_empty() {
+            return Ok(INTERVAL);
+        }
+
+        let store = &self.shared.store;
+        for notice in &mut notices {
+            // A linker of its own, or one notice would name another as its predecessor.
+            self.shared.linker.clone().link(store.executor(), std::slice::from_mut(notice)).await?;
+        }
+        let ids: Vec<_> = notices.iter().map(|notice| notice.id).collect();
+        let are_finished = join_all(notices.into_iter().map(|notice| self.send(notice))).await;
+        let finished: Vec<_> = ids.into_iter().zip(are_finished).filter(|(_, is)| *is).map(|(id, _)| id).collect();
+
+        let query = sqlx::query_file!("src/dispatcher/sql/skip_notices_end.sql", &finished);
+        query.execute(store.executor()).await.map_err(failed("record the notices of skips"))?;
+        Ok(if self.after == 0 { INTERVAL } else { Duration::ZERO })
+    }
+
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
+        repeated!(log, warn, %error, "inboxes were not told of skipped messages; retrying");
+        INTERVAL
+    }
+}
