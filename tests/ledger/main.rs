@@ -206,6 +206,7 @@ async fn endure(run: &Run, system: &System) -> Vec<String> {
         println!("{} repeats fenced by outbox_apply", fenced.iter().sum::<usize>());
         println!("{} messages followed their predecessor in one request", system.tap.counts(Point::Joined).len());
     }
+    println!("{} requests to the queue had a run, and every other one failed in part", system.proxy.runs());
     println!("{} committed, {} applied: {findings}, {dead_letters} dead letters", produced.len(), applied.len());
     violations.iter().map(|violation| format!("{}: {violation}", system.destination)).collect()
 }

@@ -1,6 +1,7 @@
-//! Forwards SQS requests to the fake, and reports their messages to the tap.
+//! Forwards SQS requests to the fake, and reports their messages to the tap. It lets runs fail in part.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
@@ -21,11 +22,18 @@ pub(crate) struct Proxy {
     tap: Arc<Tap>,
     /// The delivered messages, by receipt handle.
     delivered: Mutex<HashMap<String, Entry>>,
+    runs: AtomicUsize,
 }
 
 impl Proxy {
     pub(crate) fn new(upstream: &str, tap: Arc<Tap>) -> Arc<Self> {
-        Arc::new(Self { upstream: upstream.to_owned(), client: tap::client(), tap, delivered: Mutex::default() })
+        Arc::new(Self {
+            upstream: upstream.to_owned(),
+            client: tap::client(),
+            tap,
+            delivered: Mutex::default(),
+            runs: AtomicUsize::new(0),
+        })
     }
 
     /// Returns an endpoint for one process.
@@ -58,11 +66,17 @@ impl Proxy {
         if let Some(timeout) = request.get_mut("VisibilityTimeout") {
             *timeout = VISIBILITY_TIMEOUT.into();
         }
+        let (refused, items) = self.refuse_within_run(&mut request, items);
         headers.remove(HOST);
         headers.remove(CONTENT_LENGTH);
         let response = self.client.post(&self.upstream).headers(headers).body(request.to_string()).send().await?;
         let status = response.status();
-        let response: Value = serde_json::from_str(&response.text().await?)?;
+        let mut response: Value = serde_json::from_str(&response.text().await?)?;
+        if let Some(id) = refused.filter(|_| status.is_success()) {
+            let mut failed = response["Failed"].as_array().cloned().unwrap_or_default();
+            failed.push(json!({ "Id": id, "Code": "InternalError", "SenderFault": false }));
+            response["Failed"] = failed.into();
+        }
 
         let sent: Vec<_> = items.iter().filter_map(|item| entry(&item["MessageBody"])).collect();
         self.tap.pass(Point::Sent, receiver, &sent).await;
@@ -73,6 +87,24 @@ impl Proxy {
         self.delivered.lock().unwrap().extend(messages);
         self.tap.pass(Point::Received, receiver, &entries).await;
         Ok((status, response))
+    }
+
+    /// Takes a message out of every other request that also has its successor. Returns its id, and the other items.
+    fn refuse_within_run(&self, request: &mut Value, mut items: Vec<Value>) -> (Option<Value>, Vec<Value>) {
+        let is_run = |pair: &[Value]| pair[0].get("MessageGroupId").is_some_and(|it| *it == pair[1]["MessageGroupId"]);
+        let place = items.windows(2).position(is_run);
+        let Some(place) = place.filter(|_| self.runs.fetch_add(1, Relaxed).is_multiple_of(2)) else {
+            return (None, items);
+        };
+
+        let refused = items.remove(place);
+        request["Entries"] = items.clone().into();
+        (Some(refused["Id"].clone()), items)
+    }
+
+    /// How many requests have had a run.
+    pub(crate) fn runs(&self) -> usize {
+        self.runs.load(Relaxed)
     }
 }
 

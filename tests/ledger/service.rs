@@ -5,7 +5,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use ordered_outbox::service::{Event, HandlerError, Outbox};
+use ordered_outbox::service::{Event, HandlerError, Outbox, ReconcileSchedule};
 use serde::{Deserialize, Serialize};
 use sqlx::{Executor as _, PgConnection, PgTransaction};
 use test_support::WithFunction as _;
@@ -31,7 +31,12 @@ const CALL_TIMEOUT: Duration = Duration::from_mins(1);
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a child process of the chaos run"]
 async fn sender() {
-    replica::run("bank", |service, _| service.send_to(variable("LEDGER_QUEUE_URL"))).await;
+    replica::run("bank", |service, _| {
+        // It looks at the inbox often, so that the queue soon gets runs again after a fault.
+        let schedule = ReconcileSchedule::new("billing", variable("LEDGER_INBOX_URL")).inbox_schema("billing");
+        service.send_to(variable("LEDGER_QUEUE_URL")).reconcile(schedule.short_every(Some(Duration::from_secs(2))))
+    })
+    .await;
 }
 
 /// Without a queue, it handles the messages of its own outbox.

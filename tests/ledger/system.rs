@@ -72,6 +72,7 @@ pub(crate) struct System {
     pub(crate) cluster: Option<Cluster>,
     /// Not LocalStack, which can give a group to two polls at once when a visibility timeout expires.
     pub(crate) sqs: Sqs,
+    pub(crate) proxy: Arc<Proxy>,
     pub(crate) losses: Losses,
     /// Faults that can take a handler's response share it; see `Mistake::loses_effect`.
     pub(crate) responses: RwLock<()>,
@@ -125,6 +126,7 @@ impl System {
             annex,
             cluster,
             sqs,
+            proxy: Arc::clone(&proxy),
             losses: Losses::default(),
             responses: RwLock::default(),
         };
@@ -201,6 +203,7 @@ impl System {
         if !self.stores_once {
             let mut command = replica::command("service::sender", &self.outbox, &SETTINGS, &tap_url, 0);
             command.env("LEDGER_QUEUE_URL", queue).env("AWS_ENDPOINT_URL", proxy.listen(None).await);
+            command.env("LEDGER_INBOX_URL", &self.inbox.url);
             self.senders.push(Process::start("sender", command));
         }
     }

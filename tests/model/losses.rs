@@ -115,6 +115,14 @@ fn each_rule_of_a_link_is_needed() {
 }
 
 #[test]
+fn each_rule_of_a_notice_is_needed() {
+    assert_needed(&[
+        (Rule::SkipSendsNotice, Sending::Batched, Promise::NeedsNoCommand),
+        (Rule::NoticeFollowsEarlier, Sending::Batched, Promise::InOrder),
+    ]);
+}
+
+#[test]
 fn each_rule_of_a_discard_is_needed() {
     assert_needed(&[
         (Rule::DiscardPassesWaitOn, Sending::OneByOne, Promise::InOrder),

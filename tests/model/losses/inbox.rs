@@ -39,13 +39,13 @@ impl Inbox {
         self.rows.rotate_left(1);
     }
 
-    pub(super) fn store(&mut self, system: &System, id: u8, predecessor: Option<u8>) {
+    pub(super) fn store(&mut self, system: &System, id: u8, predecessor: Option<u8>, is_notice: bool) {
         // The link of a duplicate is ignored.
         if (self.stored() | self.left_out).has(id) {
             return;
         }
 
-        let is_discarded = system.discarded.has(id);
+        let is_discarded = is_notice || system.discarded.has(id);
         let follows_link = system.has(Rule::FollowsLink) && (!is_discarded || system.has(Rule::DiscardPassesWaitOn));
         if let Some(lacking) = predecessor.filter(|predecessor| follows_link && self.lacks(system, *predecessor)) {
             self.awaited = self.awaited | Ids::only(lacking);

@@ -6,6 +6,10 @@ pub(super) enum Rule {
     FollowsLink,
     /// A link names the nearest earlier message that was not skipped.
     LinkPassesSkipped,
+    /// A notice tells the inbox of a skipped message that a successor may have named.
+    SkipSendsNotice,
+    /// A notice waits until all earlier messages are sent, since its link can name only those.
+    NoticeFollowsEarlier,
     /// The inbox looks for the predecessor's own record. The mutation compares with the highest id so far.
     LooksForRecord,
     /// The predecessor of a discarded message is awaited too.

@@ -11,7 +11,7 @@ pub(super) const MESSAGES: u8 = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sending {
     OneByOne,
-    /// With group batching, the queue can refuse a message and accept its successors. None is skipped.
+    /// In a run, the queue can refuse a message and accept its successors. A skip is followed by a notice.
     Batched,
 }
 
@@ -19,6 +19,10 @@ pub(super) enum Sending {
 pub(super) struct State {
     sent: Ids,
     pub(super) skipped: Ids,
+    /// The skipped messages whose notices were sent.
+    noticed: Ids,
+    /// The predecessor that each message or notice named when it was sent.
+    links: [Option<u8>; MESSAGES as usize],
     /// In the queue, or in its dead-letter queue.
     in_transit: Ids,
     pub(super) has_lost: bool,
@@ -39,6 +43,8 @@ pub(super) enum Step {
     /// The queue refuses the earlier messages of a request, and accepts this one.
     SendAhead(u8),
     Skip(u8),
+    /// Sends the notice of a skipped message.
+    Notify(u8),
     /// A purge, an expiry or another reader.
     Lose(u8),
     Deliver(u8),
@@ -53,7 +59,7 @@ pub(super) enum Step {
 impl Step {
     /// Neither a fault nor a command.
     pub(super) const fn is_routine(self) -> bool {
-        matches!(self, Self::Send(_) | Self::Deliver(_) | Self::Apply(_))
+        matches!(self, Self::Send(_) | Self::Notify(_) | Self::Deliver(_) | Self::Apply(_))
     }
 
     pub(super) const fn is_of_repair(self) -> bool {
@@ -96,12 +102,21 @@ impl System {
         steps.extend(next.map(Step::Send));
         match self.sending {
             Sending::OneByOne => steps.extend(next.map(Step::Skip)),
-            Sending::Batched => steps.extend(state.unsent().each().skip(1).map(Step::SendAhead)),
+            Sending::Batched => {
+                steps.extend(state.unsent().each().skip(1).map(Step::SendAhead));
+                steps.extend(state.unsent().each().map(Step::Skip));
+
+                let unnoticed = state.skipped - state.noticed;
+                let due =
+                    if self.has(Rule::NoticeFollowsEarlier) { unnoticed.until(state.unsent()) } else { unnoticed };
+                steps.extend(due.each().filter(|_| self.has(Rule::SkipSendsNotice)).map(Step::Notify));
+            }
         }
 
         steps.extend(state.in_transit.first().map(Step::Deliver));
         steps.extend(state.in_transit.each().skip(1).map(Step::DeliverAhead));
-        steps.extend(state.in_transit.each().map(Step::Lose));
+        // Only an operator ends the wait for a lost notice.
+        steps.extend((state.in_transit - state.skipped).each().map(Step::Lose));
         steps.extend(state.inbox.head().map(Step::Apply));
 
         let Repair { to_store, to_exclude } = state.repair;
@@ -117,6 +132,12 @@ impl System {
             Step::Send(id) | Step::SendAhead(id) => {
                 state.sent = state.sent | Ids::only(id);
                 state.in_transit = state.in_transit | Ids::only(id);
+                state.links[id as usize] = self.predecessor(&state, id);
+            }
+            Step::Notify(id) => {
+                state.noticed = state.noticed | Ids::only(id);
+                state.in_transit = state.in_transit | Ids::only(id);
+                state.links[id as usize] = (Ids::below(id) & state.sent).each().last();
             }
             Step::Skip(id) => state.skipped = state.skipped | Ids::only(id),
             Step::Lose(id) => {
@@ -125,20 +146,20 @@ impl System {
             }
             Step::Deliver(id) | Step::DeliverAhead(id) => {
                 state.in_transit = state.in_transit - Ids::only(id);
-                state.inbox.store(self, id, self.predecessor(&state, id));
+                let predecessor = state.links[id as usize].take();
+                state.inbox.store(self, id, predecessor, state.skipped.has(id));
             }
             Step::Apply(id) => state.inbox.apply(id),
             Step::Compare => state.repair = self.compare(&state),
             Step::Backfill(id) => {
                 state.repair.to_store = state.repair.to_store - Ids::only(id);
-                state.inbox.store(self, id, None);
+                state.inbox.store(self, id, None, false);
             }
             Step::Exclude => state.inbox.exclude(self, std::mem::take(&mut state.repair.to_exclude)),
         }
         state
     }
 
-    /// No message is skipped after a later one was sent, so this is what the link named then.
     fn predecessor(&self, state: &State, id: u8) -> Option<u8> {
         let passed = if self.has(Rule::LinkPassesSkipped) { state.skipped } else { Ids::NONE };
         (Ids::below(id) - passed).each().last()
