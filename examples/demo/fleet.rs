@@ -81,10 +81,15 @@ impl Fleet {
         logs: &Path,
         listen: &[String],
     ) -> Result<Self> {
+        let file = logs.join("outbox.toml");
+        std::fs::write(&file, include_str!("outbox.toml")).context("cannot write outbox.toml")?;
+
         let members = relays.endpoints.iter().enumerate().map(|(index, endpoint)| {
             let name = dispatcher_name(index);
-            let mut command = outbox.command(&["run", "--queue-url", &queue.url, "--concurrency", CONCURRENCY]);
+            let mut command = outbox.command(&["run", "--service=shop", "--concurrency", CONCURRENCY]);
             command
+                .env("OUTBOX_CONFIG", &file)
+                .env("QUEUE_URL", &queue.url)
                 .args(["--owner", &name, "--listen", listen.get(index).map_or(ANY_PORT, String::as_str)])
                 .args(["--lease", LEASE, "--publish-timeout", PUBLISH_TIMEOUT, "--sample-interval", SAMPLE_INTERVAL])
                 .env("AWS_ENDPOINT_URL", endpoint)

@@ -57,7 +57,9 @@ impl Outbox {
                 command.env_remove(name);
             }
         }
-        command.env("DATABASE_URL", &self.database_url).env("CONSUMER_DATABASE_URL", &self.database_url);
+        for name in ["DATABASE_URL", "CONSUMER_DATABASE_URL", "SHOP_DATABASE_URL", "BILLING_DATABASE_URL"] {
+            command.env(name, &self.database_url);
+        }
         command.stdin(std::process::Stdio::null()).kill_on_drop(true);
         command
     }

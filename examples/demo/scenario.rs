@@ -54,8 +54,10 @@ pub(crate) async fn run(
 
     let relays = Relays::start(&queue.endpoint, DISPATCHERS).await?;
     let scraper = Scraper::default();
-    let dispatchers = Fleet::dispatchers(&outbox, &queue, &relays, &log_folder, &targets.outbox).await?;
+    // The consumers come first, so that the dispatchers' schedule finds them at its first look.
     let consumers = Fleet::consumers(&inbox, &queue, &log_folder, &targets.inbox).await?;
+    verify::until_receiving(&pool).await?;
+    let dispatchers = Fleet::dispatchers(&outbox, &queue, &relays, &log_folder, &targets.outbox).await?;
     board.say(&format!("three dispatchers and two consumers run; their logs are in {}", log_folder.display()));
 
     let course = async {
@@ -92,6 +94,7 @@ pub(crate) async fn run(
         ended = Box::pin(course) => ended,
     }?;
 
+    board.say(&format!("{} requests to the queue had several messages of one aggregate", relays.runs()));
     let peaks = scraper.scrape(&dispatchers).await?;
     let sending = Side { kill: dispatcher_kill, gate: skipped, dispatchers: dispatchers.stop().await? };
     let receiving = Side { kill: consumer_kill, gate: retried, dispatchers: consumers.stop().await? };

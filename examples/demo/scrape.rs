@@ -72,7 +72,9 @@ async fn get_metrics(address: &str) -> Result<String> {
 }
 
 fn value(metrics: &str, metric: &str) -> Option<f64> {
-    metrics.lines().find_map(|line| line.strip_prefix(metric)?.strip_prefix(' ')?.parse().ok())
+    let mut series =
+        metrics.lines().filter_map(|line| line.strip_prefix(metric)).filter(|it| it.starts_with([' ', '{']));
+    series.next()?.rsplit(' ').next()?.parse().ok()
 }
 
 impl fmt::Display for Peaks {

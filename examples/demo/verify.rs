@@ -29,6 +29,15 @@ pub(crate) async fn ledger(pool: &PgPool) -> Result<Ledger> {
     sqlx::query_as(include_str!("ledger.sql")).fetch_one(pool).await.context("cannot read the ledger")
 }
 
+/// Waits until a consumer has registered as the queue's reader.
+pub(crate) async fn until_receiving(pool: &PgPool) -> Result<()> {
+    let query = "SELECT EXISTS (SELECT FROM inbox.outbox_destination WHERE source_queues <> '{}')";
+    while !sqlx::query_scalar::<_, bool>(query).fetch_one(pool).await.context("cannot look for a consumer")? {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    Ok(())
+}
+
 /// Waits until dispatchers have claimed this many messages of the outbox.
 pub(crate) async fn until_claimed(pool: &PgPool, messages: u64) -> Result<()> {
     loop {

@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { PgBoss } from 'pg-boss'
 import { md5 } from '../inbox/queue.mjs'
 import { createQueue } from '../inbox/sqs.mjs'
@@ -43,6 +44,9 @@ export const WORKERS = {
 
 /** The schemas that store a message on each of our ways. */
 const SCHEMAS = { inbox: ['public', 'inbox'], 'stored-once': ['public'], sqs: ['orders', 'inbox'] }
+
+/** A worker reports that it is ready before it runs. */
+const RECEIVER_START_MS = 2000
 
 const aggregateId = (/** @type {Event} */ event) => md5(String(event.aggregate))
 
@@ -101,15 +105,16 @@ function ourProducer(way) {
 }
 
 /**
- * Starts one process on each side of a new queue.
+ * Starts one process on each side of a new queue. The consumer comes first, so that the sender's schedule finds it.
  * @param {Rig} rig
  * @param {string} name
  * @param {Record<string, string>} [variables]
  */
 async function startAroundQueue(rig, name, variables) {
   const withQueue = { ...environment(rig.url), QUEUE_URL: createQueue().url, ...variables }
-  const sender = await startWorker(rig, `${name}-sender`, withQueue)
-  return { worker: await startWorker(rig, `${name}-consumer`, withQueue), dispatchers: [sender] }
+  const worker = await startWorker(rig, `${name}-consumer`, withQueue)
+  await sleep(RECEIVER_START_MS)
+  return { worker, dispatchers: [await startWorker(rig, `${name}-sender`, withQueue)] }
 }
 
 /**

@@ -89,10 +89,16 @@ const PARTS = {
     compared: ['rate', 'cpu'],
     isThroughSqs: true,
   },
+  'sqs-one': {
+    warmUp: (entry) => entry.backlog(1, 100),
+    round: (entry) => entry.backlog(1, 400),
+    compared: ['rate', 'cpu'],
+    isThroughSqs: true,
+  },
   'sqs-backlog': {
     warmUp: (entry) => entry.backlog(1000, 2),
     round: (entry) => entry.backlog(3000, 2),
-    compared: ['rate', 'cpu'],
+    compared: ['rate', 'cpu', 'postgres'],
     isThroughSqs: true,
   },
   'sqs-deep': {
@@ -136,6 +142,7 @@ const PEERS = {
     contestant: byHand,
     settings: {
       'sqs-hot': 'claimers=1&poll=2&receivers=20',
+      'sqs-one': 'claimers=1&poll=2&receivers=2',
       'sqs-backlog': 'claimers=4&poll=10&receivers=60',
       'sqs-deep': 'claimers=4&poll=10&receivers=60',
       'sqs-live': 'claimers=2&poll=2&receivers=20',

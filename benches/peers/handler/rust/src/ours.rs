@@ -2,7 +2,7 @@
 
 use std::{env, future};
 
-use ordered_outbox::service::{Event, EventType, Functions, HandlerError, Outbox, Service};
+use ordered_outbox::service::{Event, EventType, Functions, HandlerError, Outbox, ReconcileSchedule, Service};
 use sqlx::PgTransaction;
 use sqlx::postgres::PgPoolOptions;
 
@@ -26,7 +26,9 @@ pub async fn run(route: impl FnOnce(Service) -> Service) -> anyhow::Result<()> {
 /// The service before the queue. Its outbox has a schema of its own, as if it were in another database.
 pub async fn run_sender(queue_url: &str) -> anyhow::Result<()> {
     let pool = connect(PgPoolOptions::new()).await?;
-    serve(Service::new("orders", pool).outbox(Outbox::in_schema("orders")).route("order", queue_url)).await
+    let schedule = ReconcileSchedule::new("shop", env::var("DATABASE_URL")?);
+    let service = Service::new("orders", pool).outbox(Outbox::in_schema("orders")).route("order", queue_url);
+    serve(service.reconcile(schedule)).await
 }
 
 async fn serve(service: Service) -> anyhow::Result<()> {
