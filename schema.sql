@@ -5887,6 +5887,17 @@ BEGIN
             ORDER BY o.aggregate_id, o.id);
         problem := outbox_move_refusal(gate, target);
     END IF;
+    IF problem IS NULL AND (target IS NOT NULL OR (result.stored).aggregate_type <> gate.aggregate_type) THEN
+        SELECT format('the later message %s was sent already, and its inbox would wait for this one in vain: keep '
+                      'the aggregate id and type, or skip it and enqueue a new message', later.id)
+        INTO problem
+        FROM (SELECT o.id, o.skip_reason FROM outbox AS o
+              WHERE (o.aggregate_id, o.id) > (gate.aggregate_id, gate.id)
+                AND (o.aggregate_id, o.id) <= (gate.aggregate_id, 9223372036854775807) AND o.status LIKE 'done'
+              ORDER BY o.aggregate_id, o.id OFFSET 0) AS later
+        WHERE later.skip_reason IS NULL
+        LIMIT 1;
+    END IF;
     problem := coalesce(result.problem, problem);
     repaired := CASE WHEN problem IS NULL THEN gate_id || repaired ELSE '{}' END;
     IF is_dry_run THEN
@@ -6227,6 +6238,11 @@ BEGIN
         WHEN NOT FOUND THEN 'purged'
         WHEN m.headers ->> 'outbox:body' = 'erased' THEN 'erased'
         WHEN m.status <> 'done' OR m.skip_reason IS NOT NULL THEN 'unsendable'
+        -- It has overtaken that one in its run, and its new link would not name it (P10).
+        WHEN NOT as_copy AND (SELECT o.id FROM outbox AS o
+                              WHERE (o.aggregate_id, o.id) > (m.aggregate_id, 0) AND (o.aggregate_id, o.id) < (m.aggregate_id, m.id)
+                                AND o.status IN ('pending', 'processing', 'dead')
+                              ORDER BY o.aggregate_id, o.id LIMIT 1) IS NOT NULL THEN 'unsendable'
         WHEN NOT as_copy THEN NULL
         -- A copy needs room for one more header. The limits of SQS do not apply to a handler.
         WHEN m.size_bytes > 4194000 THEN 'unsendable'

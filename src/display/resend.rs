@@ -10,7 +10,7 @@ use crate::display::suggestion::literal;
 use crate::repair::resend::records::{Resend, Resent};
 use crate::repair::resend::{Period, Preview, Purpose, Report};
 
-const UNSENDABLE: &str = "unsendable, with no room for the header outbox-original-id";
+const UNSENDABLE: &str = "unsendable, behind an unsent message or with no room for the header outbox-original-id";
 const UNMARKED: &str =
     "warning: with no room for the attribute outbox-moved-to, so even an inbox cannot tell if they are late";
 const LATE: &str = "at the consumer, an operator must admit or dismiss them: its `blocked` command says what to check \

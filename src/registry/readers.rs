@@ -125,12 +125,17 @@ pub(crate) async fn of_routes(
     outbox: &Store,
     leases: &[super::lease::RouteLease],
 ) -> Result<Vec<QueueReader>, StoreError> {
-    let labels = leases.iter().flat_map(|lease| lease.labels.values().flatten());
-    let queues: BTreeSet<_> = labels.filter(|label| is_queue(label)).collect();
+    let mut queues = std::collections::BTreeMap::new();
+    for lease in leases {
+        let routes = lease.labels.iter().filter_map(|(name, label)| Some((label.as_ref()?, lease.routes.get(name)?)));
+        queues.extend(routes.filter(|(label, _)| is_queue(label)));
+    }
     let recent = recent(outbox).await?;
 
-    let reader_of = |queue: &String| {
-        recent.iter().find(|reader| reader.queue == *queue).cloned().unwrap_or_else(|| QueueReader {
+    let reader_of = |(queue, address): (&String, &Option<String>)| {
+        // A queue of another account can have the same name.
+        let is_its = |it: &&QueueReader| it.queue == *queue && (it.obstacle.is_some() || it.address == *address);
+        recent.iter().find(is_its).cloned().unwrap_or_else(|| QueueReader {
             queue: queue.clone(),
             inbox: None,
             obstacle: Some(RunObstacle::Unseen),

@@ -233,7 +233,7 @@ pub(crate) const ORDER_GAPS: Metric = own(
     "outbox_order_gaps_total",
     Kind::Counter,
     &[],
-    "Messages rejected in a request that delivered a later message of the same aggregate",
+    "Messages rejected in a request that delivered a later message of the same aggregate, unless an inbox is known to wait",
 );
 pub(crate) const ORDER_INVERSIONS: Metric = own(
     "outbox_order_inversions_total",

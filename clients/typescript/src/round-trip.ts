@@ -14,8 +14,8 @@ const COERCED_NULLS = [0, 0n, false, "null", new Date(0)];
 type Expectation = [path: Path, forms: (string | undefined)[]];
 
 /**
- * Whether the payload is invalid, or would lose a member that nobody asked to
- * drop. It accepts every conversion. Like all problems, the result has no value of the payload.
+ * Whether the payload is invalid, or would lose a member that nobody asked to drop. It accepts every
+ * conversion. Like all problems, the result has no value of the payload.
  */
 export async function lossProblem(
     schema: StandardSchemaV1,

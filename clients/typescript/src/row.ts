@@ -84,9 +84,13 @@ export async function validate(message: Message, row: Row): Promise<void> {
         throw new InvalidMessageError(`${event.type}: a tombstone cannot be enqueued: pass a payload`);
     }
     if (event.payload === "text" || event.payload === "binary") return;
-    const loss = await lossProblem(event.payload, message.payload, row.payload);
+
+    // Both read the payload at once, since the caller may reuse it.
+    const [losing, changing] = [lossProblem(event.payload, message.payload, row.payload), assertExact(message, row)];
+    await Promise.allSettled([losing, changing]);
+    const loss = await losing;
     if (loss) throw new InvalidMessageError(`${event.type}, as JSON, ${loss}`);
-    await assertExact(message, row);
+    await changing;
 }
 
 /** Throws if a handler with the same definition would get another value. */

@@ -235,6 +235,7 @@ const zeroForNull = z.coerce
 /** Each has a schema, the producer's value, and the handler's. */
 const conversions: Record<string, [StandardSchemaV1, unknown, unknown]> = {
     "a time in seconds": [timeIn(1000), writtenIn(1000), new Date(1000)],
+    "a time in milliseconds": [timeIn(1), writtenIn(1), new Date(1999)],
     "a masked card number": [z.coerce.string(), { toString: () => "1999", toJSON: () => "**99" }, "**99"],
     "a member that toJSON omits": [
         z.object({ id: z.int(), pin: z.int().optional() }),
@@ -268,14 +269,16 @@ for (const [name, [schema, payload, arriving]] of Object.entries(conversions)) {
     });
 }
 
-test("enqueue accepts a time in milliseconds", () => assert.doesNotReject(enqueue(timeIn(1), writtenIn(1))));
-
 test("a handler gets the null that its schema converts", async () => assert.equal(await read("null", zeroForNull), 0));
 
 test("a larger payload is not validated more often", async () => {
     const validations = async (length: number) => {
         let count = 0;
-        const rows = z.array(z.object({ at: z.coerce.date(), fee: zeroForNull }));
+        const zeroByDefault = z
+            .number()
+            .nullish()
+            .transform((n) => n ?? 0);
+        const rows = z.array(z.object({ at: z.coerce.date(), fee: zeroByDefault }));
         const counting = z.preprocess((value) => ++count && value, rows);
         await enqueue(
             counting,

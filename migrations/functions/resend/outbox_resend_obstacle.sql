@@ -9,6 +9,11 @@ BEGIN
         WHEN NOT FOUND THEN 'purged'
         WHEN m.headers ->> 'outbox:body' = 'erased' THEN 'erased'
         WHEN m.status <> 'done' OR m.skip_reason IS NOT NULL THEN 'unsendable'
+        -- It has overtaken that one in its run, and its new link would not name it (P10).
+        WHEN NOT as_copy AND (SELECT o.id FROM outbox AS o
+                              WHERE (o.aggregate_id, o.id) > (m.aggregate_id, 0) AND (o.aggregate_id, o.id) < (m.aggregate_id, m.id)
+                                AND o.status IN ('pending', 'processing', 'dead')
+                              ORDER BY o.aggregate_id, o.id LIMIT 1) IS NOT NULL THEN 'unsendable'
         WHEN NOT as_copy THEN NULL
         -- A copy needs room for one more header. The limits of SQS do not apply to a handler.
         WHEN m.size_bytes > 4194000 THEN 'unsendable'

@@ -30,11 +30,12 @@ pub(in crate::dispatcher) struct Notices<P> {
     publisher: Arc<P>,
     /// Those that cannot be sent yet must not keep the others back.
     after: MessageId,
+    unsent: LogRateLimiter,
 }
 
 impl<P: Publisher> Notices<P> {
     pub(in crate::dispatcher) fn new(shared: &SharedState, publisher: Arc<P>) -> Self {
-        Self { shared: shared.clone(), publisher, after: 0 }
+        Self { shared: shared.clone(), publisher, after: 0, unsent: LogRateLimiter::default() }
     }
 
     /// The next page of skipped messages that nothing unfinished precedes, without their contents.
@@ -77,7 +78,18 @@ impl<P: Publisher> Notices<P> {
         let request = [notice];
         let outcomes =
             timeout(self.shared.config.publish_timeout, self.publisher.publish(&destination, &request)).await;
-        matches!(outcomes.as_deref(), Ok([Outcome::Published { .. } | Outcome::Permanent { .. }]))
+        let outcome = outcomes.ok().and_then(|outcomes| outcomes.into_iter().next());
+        if !outcome.as_ref().is_some_and(Outcome::is_published) {
+            let class = outcome.as_ref().map_or("timed_out", Outcome::class);
+            repeated!(
+                self.unsent,
+                warn,
+                message.id = request[0].id,
+                outcome = class,
+                "a notice of a skip was not sent"
+            );
+        }
+        matches!(outcome, Some(Outcome::Published { .. } | Outcome::Permanent { .. }))
     }
 }
 

@@ -269,7 +269,7 @@ impl Survey {
                 return Verdict::UnknownDestination;
             }
         }
-        if self.waits.is_off() && stream.destination.starts_with("sns:") {
+        if self.waits.is_off() && (stream.event_type.is_some() || stream.destination.starts_with("sns:")) {
             return Verdict::OpaqueFilter;
         }
         // A filter can also read headers and bodies, so a received event type alone proves nothing.
@@ -499,7 +499,8 @@ impl Survey {
         Some(format!(
             "{count} of the messages for {} are left out, since an inbox that does not wait for predecessors may be \
              behind a filter on a header or the body. Remove the filtered ones from a report of `outbox reconcile \
-             --json`, and pass it to `outbox resend missing --from`",
+             --json`, and pass it to `outbox resend missing --from`. If there is no such filter, set \
+             `wait-for-predecessors = true`, and migrate",
             listed(streams.iter().map(|stream| &stream.destination))
         ))
     }

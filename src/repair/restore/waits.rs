@@ -21,7 +21,8 @@ pub(super) fn of_gone(link: &Link, survey: &Survey) -> Option<Decision> {
 
     let text = format!(
         "it waits for {}, which the producer has purged, erased, skipped or lost. Redrive what a dead-letter queue \
-         still has. To go on without the rest, run {} once nothing is left to backfill",
+         still has. To go on without the rest, run {} once nothing is left to backfill, and nothing earlier is \
+         blocked at the producer",
         named(&gone)?,
         stop_waiting(link, &gone)
     );

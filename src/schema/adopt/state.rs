@@ -108,7 +108,12 @@ impl Adoption {
     /// `read` has the columns of `--unsent`.
     fn draft_question(&self, given: &Mapping, read: &[&Column]) -> Option<&'static str> {
         if self.mapping.is_unsent_in_doubt {
-            return Some("every new row would be forwarded, even a draft: settle the condition with --unsent");
+            return Some(if self.citext_columns(&self.unsent).is_empty() {
+                "every new row would be forwarded, even a draft: settle the condition with --unsent"
+            } else {
+                "every new row would be forwarded, even a draft: in --unsent, compare citext as lower(COLUMN) or \
+                 COLUMN::text"
+            });
         }
 
         let reads_status = self.status_columns().iter().any(|column| read.contains(column));

@@ -113,7 +113,10 @@ impl PartMigration<'_> {
 
     /// Fixes drift, and adds the triggers that the file wants.
     async fn complete_schema(&self, wanted: &Installation) {
-        let (_, remaining) = fix_drift(self.store).await;
+        let (fixed, remaining) = fix_drift(self.store).await;
+        for finding in &fixed {
+            info!(finding, "schema drift was corrected");
+        }
         for finding in &remaining {
             self.warn(finding);
         }

@@ -1,5 +1,6 @@
 //! What a topic's subscriptions say about a send: SNS accepts a message even if it then delivers it to nobody (P1).
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use crate::publisher::Destination;
 use crate::publisher::rejection::Rejection;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
+use crate::transport::aws::classify::{Fault, request_fault};
 use crate::transport::aws::renewing::Renewing;
 
 /// How long subscriptions are cached, and so how long a new one can go unnoticed.
@@ -27,30 +29,61 @@ const TTL_AFTER_FAILURE: Duration = Duration::from_mins(1);
 /// The subscriptions of a topic, as far as they could be read.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscriptions {
-    /// The filter policies on attributes.
-    policies: Vec<String>,
-    /// Whether every subscription could be read.
-    is_complete: bool,
-    /// The list could be read, and has no confirmed one.
-    is_empty: bool,
+    /// The filter policies on attributes, by subscription.
+    policies: BTreeMap<String, String>,
+    /// The subscriptions whose attributes could not be read.
+    unreadable: Vec<String>,
+    listing: Listing,
+}
+
+/// What the list of a topic's subscriptions has shown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Listing {
+    #[default]
+    Failed,
+    NoTopic,
+    /// It has no confirmed subscription.
+    Empty,
+    Subscribed,
 }
 
 impl Subscriptions {
     async fn read(client: &Renewing<Client>, topic: &Destination) -> Self {
-        let Ok(subscriptions) = Subscription::list(&client.get().await, topic.as_str()).await else {
-            return Self::default();
+        let subscriptions = match Subscription::list(&client.get().await, topic.as_str()).await {
+            Ok(subscriptions) => subscriptions,
+            Err(failed) if request_fault(&failed.failure) == Fault::Destination(Trouble::Queue) => {
+                return Self { listing: Listing::NoTopic, ..Self::default() };
+            }
+            Err(_) => return Self::default(),
         };
+
+        let policy = |it: &Subscription| Some((it.arn.clone(), it.attribute_filter()?.to_owned()));
+        let unreadable = subscriptions.iter().filter(|subscription| subscription.failure().is_some());
         Self {
-            policies: subscriptions.iter().filter_map(Subscription::attribute_filter).map(str::to_owned).collect(),
-            is_complete: subscriptions.iter().all(|subscription| subscription.failure().is_none()),
-            is_empty: !subscriptions.iter().any(Subscription::is_confirmed),
+            policies: subscriptions.iter().filter_map(policy).collect(),
+            unreadable: unreadable.map(|subscription| subscription.arn.clone()).collect(),
+            listing: if subscriptions.iter().any(Subscription::is_confirmed) {
+                Listing::Subscribed
+            } else {
+                Listing::Empty
+            },
         }
+    }
+
+    fn is_complete(&self) -> bool {
+        self.listing != Listing::Failed && self.unreadable.is_empty()
+    }
+
+    /// A failed lookup is no evidence that a known filter is gone.
+    fn keep_unread_policies(&mut self, mut known: Self) {
+        known.policies.retain(|arn, _| self.listing == Listing::Failed || self.unreadable.contains(arn));
+        self.policies.append(&mut known.policies);
     }
 
     /// The rejection of a message that a filter would misjudge, since policies ignore `Binary` attributes.
     pub(super) fn rejection(&self, message: &Message) -> Option<Outcome> {
         let is_misjudged =
-            |(name, value): &(String, String)| self.policies.iter().any(|it| depends_on(it, name, value));
+            |(name, value): &(String, String)| self.policies.values().any(|it| depends_on(it, name, value));
         let (name, _) = unsafe_attributes(message).into_iter().find(is_misjudged)?;
         Some(Rejection::Preflight.outcome(format!(
             "attribute {name:?} has a character that SNS cannot match, and a subscription filters on it: replace the \
@@ -65,7 +98,7 @@ pub(super) struct Audience {
     lookup_timeout: Duration,
     /// With the time at which it expires. Locked during a lookup, so that requests share one.
     cached: Mutex<Option<(Subscriptions, Instant)>>,
-    /// An inbox reads this topic, and no lookup has ruled out yet that it has no subscription.
+    /// An inbox reads this topic, and no lookup has shown a subscription yet.
     awaits_subscription: AtomicBool,
     warnings: LogRateLimiter,
 }
@@ -98,12 +131,12 @@ impl Audience {
         }
 
         let subscriptions = self.subscriptions(client).await;
-        if awaits_subscription && subscriptions.is_empty {
+        if awaits_subscription && subscriptions.listing == Listing::Empty {
             let error = "the topic has no subscription, but an inbox of outbox.toml expects its messages: subscribe \
                          its queue, or remove the topic from its `subscribed-to`";
             return Err(Outcome::Unavailable { trouble: Trouble::Queue, error: error.into() });
         }
-        self.awaits_subscription.store(false, Relaxed);
+        self.awaits_subscription.fetch_and(subscriptions.listing != Listing::Subscribed, Relaxed);
         Ok(Some(subscriptions))
     }
 
@@ -119,14 +152,16 @@ impl Audience {
 
         let lookup = Box::pin(Subscriptions::read(client, &self.topic));
         let mut found = timeout_at(deadline, lookup).await.unwrap_or_default();
-        if let Some((known, _)) = cached.take().filter(|_| !found.is_complete) {
-            // A failed lookup is no evidence that a known filter is gone.
-            found.policies.extend(known.policies);
-            found.policies.sort_unstable();
-            found.policies.dedup();
+        if let Some((known, _)) = cached.take() {
+            found.keep_unread_policies(known);
         }
 
-        let ttl = if found.is_complete { TTL } else { TTL_AFTER_FAILURE };
+        let ttl = match found.listing {
+            // It may appear at any moment, and before its subscription.
+            Listing::NoTopic => Duration::ZERO,
+            _ if found.is_complete() => TTL,
+            _ => TTL_AFTER_FAILURE,
+        };
         *cached = Some((found.clone(), Instant::now() + ttl));
         found
     }
@@ -136,7 +171,7 @@ impl Audience {
     pub(super) fn report_doubt(&self, subscriptions: &Subscriptions, message: &Message) {
         let names = unsafe_attributes(message).into_iter().map(|(name, _)| name);
         let names: Vec<_> = names.filter(|name| name == EVENT_TYPE || name == AGGREGATE_TYPE).collect();
-        if subscriptions.is_complete || names.is_empty() {
+        if subscriptions.is_complete() || names.is_empty() {
             return;
         }
 

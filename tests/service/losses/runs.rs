@@ -63,9 +63,13 @@ impl Pipeline {
 }
 
 /// The services run on this thread, so the command must not block it.
-async fn run(app: &App, stdin: &str, command: String) -> Ran {
+async fn try_run(app: &App, stdin: &str, command: String) -> Ran {
     let program = program::Outbox::on(&app.database).stdin(stdin);
-    let ran = tokio::task::spawn_blocking(move || program.run(&command.split(' ').collect::<Vec<_>>())).await.unwrap();
+    tokio::task::spawn_blocking(move || program.run(&command.split(' ').collect::<Vec<_>>())).await.unwrap()
+}
+
+async fn run(app: &App, stdin: &str, command: String) -> Ran {
+    let ran = try_run(app, stdin, command).await;
     assert_eq!(ran.code, 0, "{ran}");
     ran
 }
@@ -93,6 +97,16 @@ async fn a_schedule_whose_inbox_does_not_read_the_queue_allows_no_run() {
 
     let status = run(&pipeline.producer, "", "status".into()).await;
     assert!(status.stdout.contains("since no running receiver of ledger was reading it"), "{status}");
+    pipeline.stop().await;
+}
+
+#[tokio::test]
+async fn status_says_that_a_queue_gets_runs() {
+    let pipeline = Pipeline::with_runs().await;
+
+    let status = run(&pipeline.producer, "", "status".into()).await;
+
+    assert!(status.stdout.contains("orders.fifo can get an aggregate's run in one request"), "{status}");
     pipeline.stop().await;
 }
 
@@ -147,6 +161,30 @@ async fn a_replacement_of_an_overtaken_gate_takes_its_place() {
     run(&pipeline.producer, "\"0 20\"", format!("replace {id} --payload-file=- --reason=test")).await;
 
     pipeline.until_applied(&["0 1", "0 20", "0 3"]).await;
+    pipeline.stop().await;
+}
+
+#[tokio::test]
+async fn an_overtaken_gate_cannot_leave_its_aggregate() {
+    let pipeline = Pipeline::with_runs().await;
+    let id = pipeline.overtaken_gate().await;
+
+    let ran = try_run(&pipeline.producer, "", format!("replace {id} --set-aggregate-id=other --reason=test")).await;
+
+    assert!(ran.code != 0 && ran.stderr.contains("would wait for this one in vain"), "{ran}");
+    pipeline.stop().await;
+}
+
+// P10
+#[tokio::test]
+async fn a_message_that_has_overtaken_a_gate_is_not_resent() {
+    let pipeline = Pipeline::with_runs().await;
+    pipeline.overtaken_gate().await;
+
+    let obstacles = "SELECT coalesce(outbox_resend_obstacle(id, false), 'none') FROM outbox
+                     WHERE aggregate_id = 'order-0' AND status = 'done' ORDER BY id";
+
+    assert_eq!(pipeline.producer.texts(obstacles).await, ["none", "unsendable"]);
     pipeline.stop().await;
 }
 

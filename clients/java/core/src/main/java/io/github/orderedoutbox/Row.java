@@ -37,17 +37,28 @@ record Row(
         }
     }
 
-    /** For the test helpers, without the trace context. */
+    /** For the test helpers, which also check the converters of a binary body. */
     static <T> Row toTest(Message<T> message) {
+        requireExact(message);
         return of(message, (headers, content) -> headers);
     }
 
     /** With the trace context. */
     static <T> Row toEnqueue(Message<T> message, Connection tx) {
-        if (message.type().codec().headers(message.payload()).containsKey(Body.Tombstone.HEADER)) {
+        Map<String, String> markers = message.type().codec().headers(message.payload());
+        if (markers.containsKey(Body.Tombstone.HEADER)) {
             throw new InvalidMessageException("a tombstone cannot be enqueued: pass a payload");
         }
+        if (!markers.containsKey(BinaryCodec.HEADER)) {
+            requireExact(message);
+        }
         return of(message, (headers, content) -> Tracing.addTo(headers, content, tx));
+    }
+
+    private static <T> void requireExact(Message<T> message) {
+        if (message.type().isExact()) {
+            message.type().codec().requireExact(message.payload());
+        }
     }
 
     private static <T> Row of(
@@ -56,9 +67,6 @@ record Row(
         var all = new HashMap<>(message.headers());
         all.putAll(type.codec().headers(message.payload()));
         String payload = type.codec().encode(message.payload());
-        if (type.isExact()) {
-            type.codec().requireExact(message.payload());
-        }
         return new Row(
                 type.aggregateType(),
                 message.aggregateId(),
