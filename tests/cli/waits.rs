@@ -132,7 +132,9 @@ async fn history_shows_where_the_aggregate_waits() {
 #[tokio::test]
 async fn every_view_names_the_missing_message_as_text_and_as_json() {
     let shop = Shop::received(&[2, 3]).await;
-    let missing = json!([{"source": "shop", "producer_id": "1", "event_type": "Placed", "is_from_topic": false}]);
+    let missing = json!([
+        {"source": "shop", "producer_id": "1", "event_type": "Placed", "is_from_topic": false, "is_from_run": false}
+    ]);
 
     for (command, pointer) in [
         (&["blocked"][..], "/waits/0"),

@@ -66,7 +66,7 @@ fn expected<const N: usize>(states: [(&str, i32); N]) -> Vec<(String, i32)> {
 struct Port {
     recording: RecordingPublisher,
     limits: Limits,
-    /// How often a destination was asked for: once a lane, as long as no request can start.
+    /// How often a destination was asked for: once for each claimed message, and once more when its lane is queued.
     routed: Arc<AtomicUsize>,
     let_go: Arc<Semaphore>,
 }
@@ -113,9 +113,10 @@ async fn requests_for(messages: &[(&str, &str)], group_batching: u32) -> Vec<Vec
     let stop = CancellationToken::new();
     let running = tokio::spawn(Dispatcher::new(store.clone(), publisher.clone(), config).unwrap().run(stop.clone()));
     eventually("the slot is taken", || async { publisher.recording.requests() == [[1]] }).await;
-    seed(&store, messages).await;
     let lanes: HashSet<_> = messages.iter().map(|(aggregate, _)| aggregate).collect();
-    eventually("every lane waits", || async { publisher.routed.load(Ordering::Relaxed) == 1 + lanes.len() }).await;
+    let routed = publisher.routed.load(Ordering::Relaxed) + messages.len() + lanes.len();
+    seed(&store, messages).await;
+    eventually("every lane waits", || async { publisher.routed.load(Ordering::Relaxed) == routed }).await;
     publisher.let_go.add_permits(1);
     eventually("all done", || async { rows(&store).await.iter().all(|(_, status, _)| status == "done") }).await;
     stop.cancel();
@@ -151,21 +152,21 @@ async fn requests_of_a_hot_aggregate_hold_as_many_consecutive_rows_as_allowed_in
 }
 
 #[tokio::test]
-async fn second_messages_of_every_lane_go_before_the_third_of_any() {
+async fn a_request_has_room_for_the_run_of_each_of_its_lanes() {
     let messages = [
         [("a", "e"); 4].as_slice(),
         &[("b", "e"); 4],
         &[("c", "e"), ("d", "e"), ("e", "e"), ("f", "e"), ("g", "e"), ("h", "e")],
     ];
-    let expected = [vec![2, 3, 6, 7, 10, 11, 12, 13, 14, 15], vec![4, 5, 8, 9]];
+    let expected = [vec![2, 3, 4, 6, 7, 8, 10, 11, 12, 13], vec![14, 15, 5, 9]];
     assert_eq!(requests_for(&messages.concat(), 3).await, expected);
 }
 
 #[tokio::test]
-async fn heads_of_other_lanes_go_before_the_second_message_of_a_hot_one() {
+async fn heads_of_other_lanes_fill_the_room_that_a_run_leaves() {
     let others = ["b", "c", "d", "e", "f", "g", "h", "i", "j", "k"].map(|name| (name, "e"));
     let messages = [[("a", "e"); 3].as_slice(), &others].concat();
-    let expected = [vec![2, 5, 6, 7, 8, 9, 10, 11, 12, 13], vec![14, 3, 4]];
+    let expected = [vec![2, 3, 4, 5, 6, 7, 8, 9, 10, 11], vec![12, 13, 14]];
     assert_eq!(requests_for(&messages, 10).await, expected);
 }
 

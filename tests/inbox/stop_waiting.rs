@@ -83,7 +83,9 @@ async fn a_dry_run_lists_the_missing_messages() {
 
     let document = inbox.run("stop-waiting a --dry-run --json").json();
 
-    let missing = json!([{ "source": "shop", "producer_id": "1", "event_type": "Placed", "is_from_topic": false }]);
+    let missing = json!([
+        { "source": "shop", "producer_id": "1", "event_type": "Placed", "is_from_topic": false, "is_from_run": false }
+    ]);
     let stopped = json!([{ "aggregate_id": "a", "missing": missing }]);
     assert_eq!(document, json!({ "stopped": stopped, "not_waiting": [], "changed": [], "dry_run": true }));
     assert_eq!(inbox.each("status").await, ["dead", "pending", "dead"]);
