@@ -42,8 +42,9 @@ const SQS_BODY_BYTES = words(process.env.BODIES)?.map(Number) ?? (QUICK ? [BODY_
  * @type {Record<string, { target?: number, recorded?: number }>}
  */
 const LIMITS = {
-  'sqs-hot, 400 bytes, sqs: rate / by-hand': { target: 1.3, recorded: 0.99 },
-  'sqs-backlog, 400 bytes, sqs: rate / by-hand': { target: 0.55, recorded: 0.46 },
+  'sqs-hot, 400 bytes, sqs: rate / by-hand': { target: 2.5, recorded: 1.1 },
+  'sqs-one, 400 bytes, sqs: rate / by-hand': { target: 8, recorded: 5.7 },
+  'sqs-backlog, 400 bytes, sqs: rate / by-hand': { target: 0.55, recorded: 0.53 },
   'sqs-live, 400 bytes, sqs: median latency / by-hand': { target: 1.2, recorded: 1.46 },
   'sqs-live, 400 bytes, sqs: CPU of PostgreSQL / by-hand': { target: 2.9 },
   'backlog, rust, stored-once: rate / pg-boss': { target: 1, recorded: 0.9 },
