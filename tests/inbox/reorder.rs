@@ -681,7 +681,7 @@ async fn a_move_covers_every_table_that_has_a_messages_id() {
 
     let of_applied_messages = ["outbox_applied", "outbox_applied_last"];
     let of_an_outbox = ["outbox_cause", "outbox_debt"];
-    let (below_a_bound, of_done_messages) = (["outbox_reopened"], ["outbox_unhandled"]);
+    let (below_a_bound, of_done_messages) = (["outbox_reopened"], ["outbox_skip_notice", "outbox_unhandled"]);
     let ended_before_a_move = ["outbox_wait"];
     assert_eq!(
         left_out,
