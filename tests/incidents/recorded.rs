@@ -248,6 +248,20 @@ async fn a_declared_consumer_gets_nothing_from_before_its_start() {
 }
 
 #[tokio::test]
+async fn an_unused_copy_of_an_inbox_is_recorded_with_its_new_source() {
+    let chain = Chain::new().await;
+
+    chain.drain(&chain.orders, &format!("--route order={ROUTE}")).await;
+
+    let recorded = sqlx::query_scalar("SELECT inbox_source FROM outbox_direct_consumer");
+    let recorded: String = recorded.fetch_one(&chain.orders.pool).await.unwrap();
+    let own = sqlx::query_scalar("SELECT source FROM ledger.outbox_identity");
+    let own: String = own.fetch_one(&chain.billing.pool).await.unwrap();
+    assert_ne!(own, "billing-inbox");
+    assert_eq!(recorded, own);
+}
+
+#[tokio::test]
 async fn a_killed_catching_up_delays_no_other_consumer_and_continues_in_order() {
     let chain = held_after_losing(30).await;
     let mut first = chain.restore_command("--producer orders --rate 2/s").stdout(Stdio::null()).spawn().unwrap();

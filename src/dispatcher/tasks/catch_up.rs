@@ -122,7 +122,8 @@ impl CatchingUp {
 
     async fn identify(&mut self) -> Result<(), StoreError> {
         let payer = &self.catch_up.payer;
-        let source = payer.query(schema::source).await;
+        // An unused copy would otherwise change its source with its first message, after this has recorded it.
+        let source = payer.query(schema::own_source).await;
         self.identify_at = Some(Instant::now() + IDENTIFY_INTERVAL);
         if let Ok(source) = source {
             consumers::identify(&self.store, payer.inbox.as_str(), &source).await?;

@@ -499,8 +499,8 @@ impl Survey {
         Some(format!(
             "{count} of the messages for {} are left out, since an inbox that does not wait for predecessors may be \
              behind a filter on a header or the body. Remove the filtered ones from a report of `outbox reconcile \
-             --json`, and pass it to `outbox resend missing --from`. If there is no such filter, set \
-             `wait-for-predecessors = true`, and migrate",
+             --json`, and run `outbox resend missing --from report.jsonl --destination URL --reason TEXT`. If \
+             there is no such filter, set `wait-for-predecessors = true`, and migrate",
             listed(streams.iter().map(|stream| &stream.destination))
         ))
     }
