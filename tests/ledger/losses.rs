@@ -39,8 +39,8 @@ impl Losses {
         self.deleted.borrow_mut().extend(ids.iter().map(|id| (*id, Instant::now())));
     }
 
-    /// Also prints the totals.
-    pub(crate) fn violations(&self) -> Vec<String> {
+    /// Also prints the totals. The `refused` messages have failed within a run.
+    pub(crate) fn violations(&self, refused: &BTreeSet<i64>) -> Vec<String> {
         let (deleted, awaited) = (self.deleted.borrow(), self.awaited.borrow());
         let repairs = self.repairs.get();
         println!(
@@ -49,7 +49,7 @@ impl Losses {
             awaited.len()
         );
 
-        let in_vain: Vec<_> = awaited.iter().filter(|id| !deleted.contains_key(id)).collect();
+        let in_vain: Vec<_> = awaited.iter().filter(|id| !deleted.contains_key(id) && !refused.contains(id)).collect();
         let dropped = Vec::from_iter(self.dropped.borrow().clone());
         let found = [violation("awaited without a loss", &in_vain), violation("lost without a fault", &dropped)];
         found.into_iter().flatten().collect()
@@ -147,7 +147,11 @@ async fn inspect(system: &System) -> sqlx::Result<bool> {
     let deleted = losses.deleted.borrow();
     losses.dropped.borrow_mut().extend(lacking.iter().filter(|id| !deleted.contains_key(id)));
     let is_overdue = |id| deleted.get(id).is_some_and(|at| at.elapsed() > COMPARISON_DELAY);
-    Ok(!awaited.is_empty() || lacking.iter().any(is_overdue))
+
+    // The sender alone must bring what has failed within a run.
+    let refused = system.proxy.refused();
+    let needs_repair = |id| deleted.contains_key(id) || !refused.contains(id);
+    Ok(awaited.iter().any(needs_repair) || lacking.iter().any(is_overdue))
 }
 
 /// Returns whether it ran to its end. Its last comparison may find gates, or new losses.

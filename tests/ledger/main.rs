@@ -172,7 +172,7 @@ async fn endure(run: &Run, system: &System) -> Vec<String> {
         violations.extend(system.provider.violations(&produced, &system.tap));
     }
     if system.loses_messages() {
-        violations.extend(system.losses.violations());
+        violations.extend(system.losses.violations(&system.proxy.refused()));
     }
     violations.extend(unrecovered);
     violations.extend(undrained);

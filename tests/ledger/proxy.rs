@@ -1,6 +1,6 @@
 //! Forwards SQS requests to the fake, and reports their messages to the tap. It lets runs fail in part.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
@@ -23,6 +23,7 @@ pub(crate) struct Proxy {
     /// The delivered messages, by receipt handle.
     delivered: Mutex<HashMap<String, Entry>>,
     runs: AtomicUsize,
+    refused: Mutex<BTreeSet<i64>>,
 }
 
 impl Proxy {
@@ -33,6 +34,7 @@ impl Proxy {
             tap,
             delivered: Mutex::default(),
             runs: AtomicUsize::new(0),
+            refused: Mutex::default(),
         })
     }
 
@@ -99,7 +101,14 @@ impl Proxy {
 
         let refused = items.remove(place);
         request["Entries"] = items.clone().into();
+        let id = refused["MessageAttributes"]["outbox-id"]["StringValue"].as_str().unwrap();
+        self.refused.lock().unwrap().insert(id.parse().unwrap());
         (Some(refused["Id"].clone()), items)
+    }
+
+    /// The producer's ids of the messages that were taken out of a run. Their successors wait for them.
+    pub(crate) fn refused(&self) -> BTreeSet<i64> {
+        self.refused.lock().unwrap().clone()
     }
 
     /// How many requests have had a run.
