@@ -63,7 +63,7 @@ SET lock_timeout = '500ms' AS $$
 DECLARE
     key CONSTANT text COLLATE "C" := idempotency_key;
     own_source CONSTANT text COLLATE "C" :=
-        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_apply_lost_source(key));
+        coalesce((SELECT i.source FROM outbox_identity AS i), outbox_apply_lost_source(key));
     suffix CONSTANT text COLLATE "C" := substr(key, length(own_source) + 2);
     wanted bigint;
     key_revision integer;
@@ -72,6 +72,7 @@ DECLARE
     lock_key bigint;
     last_applied bigint;
     is_next boolean;
+    predecessor bigint;
     message record;
     first_identity jsonb;
     applied record;
@@ -120,12 +121,7 @@ BEGIN
            o.headers ->> 'outbox:source' AS source, o.headers ->> 'outbox:id' AS producer_id,
            CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version,
            CASE WHEN o.key_id IS NULL THEN o.revision ELSE 0 END AS revision, o.reapplications,
-           EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = wanted) AS has_call,
-           (SELECT p.id FROM outbox AS p
-            WHERE (p.aggregate_id, p.id) > (o.aggregate_id, coalesce(last_applied, 0))
-              AND (p.aggregate_id, p.id) < (o.aggregate_id, o.id)
-              AND p.status IN ('pending', 'processing', 'dead')
-            ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS predecessor
+           EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = wanted) AS has_call
     INTO message FROM outbox AS o WHERE o.id = wanted;
     IF NOT FOUND THEN
         PERFORM outbox_apply_reject(wanted, 'is unknown or was purged: roll back, and check that the '
@@ -153,19 +149,17 @@ BEGIN
 
     -- In the usual case, the message is later than all that its aggregate has applied.
     IF is_next THEN
-        IF message.predecessor IS NOT NULL AND required_types <> '{}' THEN
-            -- A predecessor that goes elsewhere has no record.
-            PERFORM outbox_apply_check_predecessor(wanted, nearest.id)
-            FROM (SELECT p.id FROM outbox AS p
-                  WHERE (p.aggregate_id, p.id) > (message.aggregate_id, coalesce(last_applied, 0))
-                    AND (p.aggregate_id, p.id) < (message.aggregate_id, wanted)
-                    AND p.status IN ('pending', 'processing', 'dead')
-                    AND p.aggregate_type = ANY (required_types)
-                  ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS nearest;
-        ELSIF message.predecessor IS NOT NULL THEN
+        -- In an outbox, a predecessor that goes elsewhere has no record.
+        SELECT p.id INTO predecessor FROM outbox AS p
+        WHERE (p.aggregate_id, p.id) > (message.aggregate_id, coalesce(last_applied, 0))
+          AND (p.aggregate_id, p.id) < (message.aggregate_id, wanted)
+          AND p.status IN ('pending', 'processing', 'dead')
+          AND (required_types <> '{}' AND p.aggregate_type <> ALL (required_types)) IS NOT TRUE
+        ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1;
+        IF FOUND THEN
             -- A request with a kept key may be from before the move, and must not pass the late message.
-            IF moved_to IS NOT NULL OR outbox_requires_apply() THEN
-                PERFORM outbox_apply_check_predecessor(wanted, message.predecessor);
+            IF required_types <> '{}' OR moved_to IS NOT NULL OR outbox_requires_apply() THEN
+                PERFORM outbox_apply_check_predecessor(wanted, predecessor);
             END IF;
         END IF;
         IF message.has_call THEN

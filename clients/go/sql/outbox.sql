@@ -176,7 +176,7 @@ BEGIN
         (64, 'typed state', '9b555afd41ac3b44bc275bacad4f9bf74248fc5b61b9f71eff8c8e1dc88f73a6919011d5710e5e57554cd2fa6d393301'),
         (65, 'fill typed state', '6ffab7ec2c69dd620bfc5e88b3a9733a1ae61645e45b2c2485a568a05e4640edda4f994a23a91d29ca311ceba401c850'),
         (66, 'read typed state', 'a57d46bb5f3d03f59dbb1ed87d1c8c076095e038a7bcbb6e1139a4b1ba84ecfee289919ea83500946c4b18380179b621'),
-        (67, 'runs', '4ac5832097305e8589e20bbce954b4b56c1d3f2d569d572b8d1a56a22c89f88241d51816e330683c70c7b20a72ffab1e')
+        (67, 'runs', '6c86ca8dcbd3ba188613bc95b03589822e87bea23a7b97b008ea68c7e4e0737b589a4e913676de70ecb4c963722cb532')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -20051,7 +20051,7 @@ END
 $$;
 $outbox_sql$),
 
-(67, 'runs', '4ac5832097305e8589e20bbce954b4b56c1d3f2d569d572b8d1a56a22c89f88241d51816e330683c70c7b20a72ffab1e',
+(67, 'runs', '6c86ca8dcbd3ba188613bc95b03589822e87bea23a7b97b008ea68c7e4e0737b589a4e913676de70ecb4c963722cb532',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 67;',
 $outbox_sql$-- A queue whose inbox waits for predecessors gets an aggregate's run in one request. It rewrites no table.
 
@@ -20118,7 +20118,7 @@ SET lock_timeout = '500ms' AS $$
 DECLARE
     key CONSTANT text COLLATE "C" := idempotency_key;
     own_source CONSTANT text COLLATE "C" :=
-        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_apply_lost_source(key));
+        coalesce((SELECT i.source FROM outbox_identity AS i), outbox_apply_lost_source(key));
     suffix CONSTANT text COLLATE "C" := substr(key, length(own_source) + 2);
     wanted bigint;
     key_revision integer;
@@ -20127,6 +20127,7 @@ DECLARE
     lock_key bigint;
     last_applied bigint;
     is_next boolean;
+    predecessor bigint;
     message record;
     first_identity jsonb;
     applied record;
@@ -20175,12 +20176,7 @@ BEGIN
            o.headers ->> 'outbox:source' AS source, o.headers ->> 'outbox:id' AS producer_id,
            CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version,
            CASE WHEN o.key_id IS NULL THEN o.revision ELSE 0 END AS revision, o.reapplications,
-           EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = wanted) AS has_call,
-           (SELECT p.id FROM outbox AS p
-            WHERE (p.aggregate_id, p.id) > (o.aggregate_id, coalesce(last_applied, 0))
-              AND (p.aggregate_id, p.id) < (o.aggregate_id, o.id)
-              AND p.status IN ('pending', 'processing', 'dead')
-            ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS predecessor
+           EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = wanted) AS has_call
     INTO message FROM outbox AS o WHERE o.id = wanted;
     IF NOT FOUND THEN
         PERFORM outbox_apply_reject(wanted, 'is unknown or was purged: roll back, and check that the '
@@ -20208,19 +20204,17 @@ BEGIN
 
     -- In the usual case, the message is later than all that its aggregate has applied.
     IF is_next THEN
-        IF message.predecessor IS NOT NULL AND required_types <> '{}' THEN
-            -- A predecessor that goes elsewhere has no record.
-            PERFORM outbox_apply_check_predecessor(wanted, nearest.id)
-            FROM (SELECT p.id FROM outbox AS p
-                  WHERE (p.aggregate_id, p.id) > (message.aggregate_id, coalesce(last_applied, 0))
-                    AND (p.aggregate_id, p.id) < (message.aggregate_id, wanted)
-                    AND p.status IN ('pending', 'processing', 'dead')
-                    AND p.aggregate_type = ANY (required_types)
-                  ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS nearest;
-        ELSIF message.predecessor IS NOT NULL THEN
+        -- In an outbox, a predecessor that goes elsewhere has no record.
+        SELECT p.id INTO predecessor FROM outbox AS p
+        WHERE (p.aggregate_id, p.id) > (message.aggregate_id, coalesce(last_applied, 0))
+          AND (p.aggregate_id, p.id) < (message.aggregate_id, wanted)
+          AND p.status IN ('pending', 'processing', 'dead')
+          AND (required_types <> '{}' AND p.aggregate_type <> ALL (required_types)) IS NOT TRUE
+        ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1;
+        IF FOUND THEN
             -- A request with a kept key may be from before the move, and must not pass the late message.
-            IF moved_to IS NOT NULL OR outbox_requires_apply() THEN
-                PERFORM outbox_apply_check_predecessor(wanted, message.predecessor);
+            IF required_types <> '{}' OR moved_to IS NOT NULL OR outbox_requires_apply() THEN
+                PERFORM outbox_apply_check_predecessor(wanted, predecessor);
             END IF;
         END IF;
         IF message.has_call THEN
