@@ -47,7 +47,7 @@ pub struct Stats {
     pub attempts: Vec<AttemptsCount>,
 }
 
-/// Reads the state of the outbox. Costs a scan of the table.
+/// Reads the state of the outbox. Its cost grows with the number of messages.
 #[expect(clippy::disallowed_methods, reason = "several statements on one snapshot; nothing is written")]
 pub(crate) async fn stats(store: &Store) -> Result<Stats, StoreError> {
     // One snapshot, so that the numbers agree; and plans for what these statements do, which is to read the table.
