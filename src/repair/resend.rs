@@ -16,6 +16,7 @@ mod lease;
 mod publish;
 pub(crate) mod records;
 mod run;
+mod scan;
 
 pub(crate) use holds::{begin_resending, drop_resend_holds, hold_for_resends};
 pub(crate) use records::{has_resends, purge_resends, resends, resent};

@@ -175,6 +175,25 @@ async fn a_period_can_select_by_creation() {
 }
 
 #[tokio::test]
+async fn a_period_is_found_on_both_sides_of_each_step_of_the_scan() {
+    let shop = Shop::sent("").await;
+    shop.sql(
+        "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, created_at, done_at)
+         SELECT 'order', 'a', 'Paid', '1', 'done', at, at
+         FROM generate_series(1, 10001) AS n,
+              LATERAL (SELECT now() - CASE WHEN n % 5000 < 2 THEN 2 ELSE 5 END * interval '1 hour' AS at) AS sent",
+    )
+    .await;
+    shop.sql("CREATE TABLE expected AS SELECT id FROM outbox WHERE done_at > now() - interval '3 hours'").await;
+
+    shop.exits(0, PERIOD);
+
+    let expected = shop.texts("SELECT id::text FROM expected ORDER BY expected.id").await;
+    assert_eq!(expected.len(), 5);
+    assert_eq!(shop.copied().await, expected.join(" "));
+}
+
+#[tokio::test]
 async fn a_wider_period_can_leave_out_what_was_copied() {
     let shop = delayed().await;
     shop.exits(0, PERIOD);

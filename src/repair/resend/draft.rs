@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 
 use super::debts::DebtsAhead;
 use super::error::ResendError;
-use super::items::{Candidate, Item, NewResend, Scanned};
+use super::items::{Candidate, Item, NewResend};
+use super::scan::{Page, Scan, Scanned};
 use super::{items, records};
 use crate::inbox;
 use crate::message::MessageId;
 use crate::model::event_type::{covers, is_other_version};
 use crate::model::moment::Moment;
-use crate::model::unordered;
 use crate::publisher::Destination;
 use crate::store::Store;
 
@@ -301,12 +301,9 @@ impl Draft {
         let selects: fn(&str, &str) -> bool = if is_again { str::eq } else { covers };
 
         let mut unmatched = selection.clone();
-        let mut next = next_position(selection, Item::default());
-        while let Some(after) = next {
-            let mut page = items::scan_done(&self.store, &after).await?;
-            scanned(page.len() as u64);
-            let last = page.last().map(|last| Item { aggregate_id: last.aggregate_id.clone(), id: last.id });
-            next = last.and_then(|last| next_position(selection, last));
+        let mut scan = Scan::new(&selection.aggregates, since, until);
+        while let Some(Page { rows_read, messages: mut page }) = scan.next_page(&self.store).await? {
+            scanned(rows_read);
 
             page.retain(|message| {
                 if !selection.has_aggregate_of(message) {
@@ -447,15 +444,6 @@ impl Draft {
         let other = resends.iter().find(|other| other.finished_at.is_none() && other.queue == self.queue);
         other.map_or(Ok(()), |other| Err(ResendError::Unfinished(other.id)))
     }
-}
-
-/// Where a scan continues: it jumps to the next selected aggregate.
-fn next_position(selection: &Selection, reached: Item) -> Option<Item> {
-    let is_within = |key: &String| unordered::is_in_range(key, &reached.aggregate_id);
-    if selection.aggregates.is_empty() || selection.aggregates.iter().any(is_within) {
-        return Some(reached);
-    }
-    selection.aggregates.range(reached.aggregate_id..).next().map(|next| Item { aggregate_id: next.clone(), id: 0 })
 }
 
 /// A message must match every field that is set, and one name of each set.

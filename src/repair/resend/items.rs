@@ -36,19 +36,6 @@ pub(crate) struct NewResend<'a> {
     pub(crate) reason: &'a str,
 }
 
-/// What a selection can ask of a done message.
-pub(crate) struct Scanned {
-    pub(crate) id: MessageId,
-    pub(crate) aggregate_id: String,
-    /// The aggregate id without the suffix of an unordered message.
-    pub(crate) key: String,
-    pub(crate) aggregate_type: String,
-    pub(crate) event_type: String,
-    pub(crate) created_at: DateTime<Utc>,
-    /// Without a record of that, when it was sent.
-    pub(crate) applied_at: DateTime<Utc>,
-}
-
 /// What decides whether and when a message is resent.
 #[expect(clippy::struct_excessive_bools, reason = "independent columns")]
 pub(crate) struct Candidate {
@@ -101,11 +88,6 @@ pub(super) async fn draft_resend(store: &Store, new: NewResend<'_>) -> Result<i6
 pub(super) async fn retained(store: &Store) -> Result<(DateTime<Utc>, Option<DateTime<Utc>>), StoreError> {
     let row = sqlx::query_file!("src/repair/resend/sql/retained.sql").fetch_one(store.executor()).await;
     row.map(|row| (row.now, row.since)).map_err(failed("read what was purged"))
-}
-
-pub(super) async fn scan_done(store: &Store, after: &Item) -> Result<Vec<Scanned>, StoreError> {
-    let query = sqlx::query_file_as!(Scanned, "src/repair/resend/sql/scan.sql", after.aggregate_id, after.id);
-    query.fetch_all(store.executor()).await.map_err(failed("select messages"))
 }
 
 /// One for each id, in order.

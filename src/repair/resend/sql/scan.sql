@@ -1,6 +1,6 @@
--- Called by resend::scan_done. Up to 1,000 done messages after ($1, $2).
+-- Called by resend::scan. Describes the done messages among $1.
 -- Locks nothing.
--- Zero rows: the end was reached.
+-- Zero rows: they were purged meanwhile.
 SELECT o.id AS "id!", o.aggregate_id AS "aggregate_id!", o.aggregate_type AS "aggregate_type!",
        o.event_type AS "event_type!", o.created_at AS "created_at!",
        -- An outbox has no records: its consumers applied a message soon after it was sent.
@@ -9,8 +9,7 @@ SELECT o.id AS "id!", o.aggregate_id AS "aggregate_id!", o.aggregate_type AS "ag
        CASE WHEN NOT o.ordered
               OR split_part(o.aggregate_id, '#', -1) = split_part(o.headers ->> 'outbox:id', '-conflict-', 1)
             THEN regexp_replace(o.aggregate_id, '#[0-9]+$', '') ELSE o.aggregate_id END AS "key!"
-FROM outbox AS o
-WHERE (o.aggregate_id, o.id) > ($1::text, $2::bigint) AND o.status LIKE 'done'
-ORDER BY o.aggregate_id, o.id
--- With a constant limit above its estimate, the planner would sort all remaining rows.
-LIMIT (SELECT 1000)
+FROM unnest($1::bigint[]) WITH ORDINALITY AS m (id, place)
+CROSS JOIN LATERAL (SELECT * FROM outbox AS own WHERE own.id = m.id LIMIT 1) AS o
+WHERE o.status = 'done'
+ORDER BY m.place
