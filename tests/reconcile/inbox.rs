@@ -106,6 +106,17 @@ async fn expired_records_are_not_compared() {
 }
 
 #[tokio::test]
+async fn a_selected_aggregate_is_read_past_its_first_page() {
+    let pair = Pair::inbox().await;
+    pair.send("a", 1..=120).await;
+    pair.receive("shop", "a", (1..=120).filter(|id| ![51, 110].contains(id))).await;
+
+    let totals = pair.expect("--aggregate a", &["missing a [51,110] overtaken"]);
+
+    assert_eq!(totals["compared"], 120);
+}
+
+#[tokio::test]
 async fn the_scan_continues_past_pages_of_foreign_records() {
     let pair = Pair::inbox().await;
     pair.send("a", (1..=9_000).filter(|id| *id != 8_001)).await;

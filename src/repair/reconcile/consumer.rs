@@ -2,7 +2,6 @@
 
 use chrono::{DateTime, Utc};
 
-use super::server::PAGE;
 use super::{absent, server};
 use crate::inspect;
 use crate::message::MessageId;
@@ -109,9 +108,10 @@ pub(super) async fn records_after(
     table: Table,
     subject: &Subject,
     after: &Record,
+    page_size: usize,
 ) -> Result<Vec<Record>, StoreError> {
     let Record { aggregate_id, consumer, aggregate_type, source, id, .. } = after;
-    let (limit, database) = (PAGE as i64, server::read_only(store));
+    let (limit, database) = (page_size as i64, server::read_only(store));
     let page = match table {
         Table::Inbox => {
             // Records without an id sort last in their source, so continue with the next source.

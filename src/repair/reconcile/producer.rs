@@ -60,8 +60,10 @@ pub(super) async fn written_after(
     store: &Store,
     aggregate_id: &str,
     id: MessageId,
+    page_size: usize,
 ) -> Result<Vec<Written>, StoreError> {
-    let query = sqlx::query_file_as!(Written, "src/repair/reconcile/sql/written.sql", aggregate_id, id, PAGE as i64);
+    let limit = page_size as i64;
+    let query = sqlx::query_file_as!(Written, "src/repair/reconcile/sql/written.sql", aggregate_id, id, limit);
     let page = query.fetch_all(server::read_only(store)).await.map_err(failed("read messages"))?;
     mark_applied(store, page).await
 }

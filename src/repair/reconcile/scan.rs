@@ -15,10 +15,14 @@ use super::sides::Sides;
 use crate::message::MessageId;
 use crate::model::unordered;
 
+/// The first page of a single aggregate. Most are short, and a page goes on into the following ones.
+const FIRST_PAGE: usize = 50;
+
 #[derive(Debug)]
 pub(super) struct Scan {
     /// The only aggregate to read, with its unordered messages.
     aggregate: Option<String>,
+    page_size: usize,
     written: Pages<Written, (String, MessageId)>,
     records: Vec<(Table, Pages<Record, Record>)>,
     /// It has read a record of another outbox.
@@ -66,7 +70,8 @@ impl Scan {
             records.push((Table::Legacy, Pages::after(first.clone())));
         }
         let written = Pages::after((first.aggregate_id, 0));
-        Self { aggregate: aggregate.map(str::to_owned), written, records, has_other_sources: false }
+        let page_size = if aggregate.is_some() { FIRST_PAGE } else { PAGE };
+        Self { aggregate: aggregate.map(str::to_owned), page_size, written, records, has_other_sources: false }
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -104,6 +109,7 @@ impl Scan {
     }
 
     async fn read(&mut self, sides: &Sides) -> Result<(), ReconcileError> {
+        let page_size = std::mem::replace(&mut self.page_size, PAGE);
         let only = self.aggregate.as_deref();
         let is_in_range = |aggregate_id: &str| only.is_none_or(|only| unordered::is_in_range(only, aggregate_id));
         let is_wanted = |aggregate_id: &str, id| {
@@ -113,11 +119,11 @@ impl Scan {
 
         let messages = async {
             if let Some((aggregate_id, id)) = self.written.next_page() {
-                let mut page = producer::written_after(&sides.producer, aggregate_id, *id)
+                let mut page = producer::written_after(&sides.producer, aggregate_id, *id, page_size)
                     .await
                     .map_err(ReconcileError::Producer)?;
                 page.retain(|message| is_in_range(&message.aggregate_id));
-                self.written.cursor = page.get(PAGE - 1).map(|last| (last.aggregate_id.clone(), last.id));
+                self.written.cursor = page.get(page_size - 1).map(|last| (last.aggregate_id.clone(), last.id));
                 page.retain(|message| is_wanted(&message.aggregate_id, message.id));
                 self.written.rows.extend(page);
             }
@@ -127,11 +133,11 @@ impl Scan {
         let records = async {
             for (table, pages) in &mut self.records {
                 let Some(after) = pages.next_page() else { continue };
-                let page = consumer::records_after(&sides.consumer, *table, &sides.subject, after).await;
+                let page = consumer::records_after(&sides.consumer, *table, &sides.subject, after, page_size).await;
                 let mut page = page.map_err(ReconcileError::Consumer)?;
                 page.iter().try_for_each(|record| sides.check_consumer(&record.consumer))?;
                 page.retain(|record| is_in_range(&record.aggregate_id));
-                pages.cursor = page.get(PAGE - 1).cloned();
+                pages.cursor = page.get(page_size - 1).cloned();
                 page.retain(|record| is_wanted(&record.aggregate_id, record.id));
                 self.has_other_sources |= page.iter().any(|record| record.id > 0 && !sides.subject.owns(record));
                 pages.rows.extend(page.into_iter().filter(|record| sides.subject.owns(record)));
