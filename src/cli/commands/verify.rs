@@ -46,8 +46,8 @@ pub(crate) async fn execute(args: VerifyArgs, database: &DatabaseArgs, output: O
         bar.set_length(of);
         bar.set_position(reached);
     });
-    let report = report.await?;
-    let contradictions = inbox::all_contradictions(&store, args.limit as usize).await?;
+    // Each reads the whole table, so side by side they share its pages.
+    let (report, contradictions) = tokio::try_join!(report, inbox::all_contradictions(&store, args.limit as usize))?;
     bar.finish_and_clear();
     let violations = report.verified.violations() + contradictions.total();
     let is_compared =
