@@ -197,6 +197,9 @@ func compareByMethod(sent, got reflect.Value) (isSame, isKnown bool) {
 	if instant := reflect.TypeFor[time.Time](); sent.Kind() == reflect.Struct && sent.CanConvert(instant) {
 		return sent.Convert(instant).Interface().(time.Time).Equal(got.Convert(instant).Interface().(time.Time)), true
 	}
+	if sent.Addr().NumMethod() == 0 {
+		return false, false
+	}
 	if _, isFloat := sent.Addr().Interface().(*big.Float); isFloat {
 		return isSameJSON(sent, got), true // it comes back with the same digits in another precision
 	}
@@ -290,14 +293,19 @@ func isBytes(t reflect.Type) bool {
 }
 
 func isSameJSON(a, b reflect.Value) bool {
-	var trees [2]any
-	for i, v := range []reflect.Value{a, b} {
-		data, err := json.Marshal(v.Addr().Interface())
-		if err != nil || unmarshal(data, &trees[i]) != nil {
-			return false
-		}
+	first, firstErr := json.Marshal(a.Addr().Interface())
+	second, secondErr := json.Marshal(b.Addr().Interface())
+	if firstErr != nil || secondErr != nil {
+		return false
 	}
-	return reflect.DeepEqual(trees[0], trees[1])
+	if bytes.Equal(first, second) {
+		return true
+	}
+
+	// The members of an object may be in another order.
+	var firstTree, secondTree any
+	return unmarshal(first, &firstTree) == nil && unmarshal(second, &secondTree) == nil &&
+		reflect.DeepEqual(firstTree, secondTree)
 }
 
 // keyName identifies a map's key by its text if it has one, since == tells equal times apart.

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"unicode/utf8"
 )
 
@@ -17,8 +18,25 @@ type field struct {
 	isOptional bool
 }
 
-// fieldsOf flattens embedded structs breadth first, so that the outermost field of a name wins.
-func fieldsOf(t reflect.Type) []field {
+// A payload asks these of its type for every value. Callers must not change the fields.
+var (
+	fieldsOf     = cached(findFields)
+	hasOwnFormat = cached(implementsFormat)
+)
+
+func cached[T any](compute func(reflect.Type) T) func(reflect.Type) T {
+	var results sync.Map
+	return func(t reflect.Type) T {
+		result, isKnown := results.Load(t)
+		if !isKnown {
+			result, _ = results.LoadOrStore(t, compute(t))
+		}
+		return result.(T)
+	}
+}
+
+// findFields flattens embedded structs breadth first, so that the outermost field of a name wins.
+func findFields(t reflect.Type) []field {
 	var fields []field
 	queue := []field{{StructField: reflect.StructField{Type: t}}}
 	for next := 0; next < len(queue); next++ {
@@ -61,8 +79,8 @@ func isOptional(t reflect.Type) bool {
 	return t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface
 }
 
-// hasOwnFormat reports a type whose JSON does not follow from its structure, such as time.Time.
-func hasOwnFormat(t reflect.Type) bool {
+// implementsFormat reports a type whose JSON does not follow from its structure, such as time.Time.
+func implementsFormat(t reflect.Type) bool {
 	return slices.ContainsFunc([]reflect.Type{
 		reflect.TypeFor[json.Marshaler](), reflect.TypeFor[json.Unmarshaler](),
 		reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[encoding.TextUnmarshaler](),

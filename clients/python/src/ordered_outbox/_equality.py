@@ -14,6 +14,7 @@ from pydantic.fields import FieldInfo
 from pydantic_core import to_jsonable_python
 
 _Number = int | float | Decimal
+_PLAIN = frozenset({str, int, float, bool, type(None), Decimal})
 COLLECTIONS = (list, tuple, set, frozenset, deque)
 
 
@@ -24,6 +25,10 @@ def changed_field(sent: object, received: object) -> str | None:
 
 
 def difference(sent: Any, received: Any, path: str) -> str | None:
+    # Most values are plain, and the checks below cost more than their comparison.
+    if type(sent) in _PLAIN and type(sent) is type(received) and sent == received:
+        return None
+
     if isinstance(sent, RootModel) != isinstance(received, RootModel):
         sent, received = (side.root if isinstance(side, RootModel) else side for side in (sent, received))
     if members_of(sent) is not None and members_of(received) is not None:
