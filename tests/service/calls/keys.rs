@@ -203,7 +203,7 @@ async fn a_supplied_result_that_the_function_cannot_read_can_be_supplied_again()
     let app = App::new().await;
     let (_, running, id) = expired_gate(&app).await;
     assert_has(&supply(&app, &id.to_string(), "7"), "exit 0");
-    has_failed(&app, "public", 4).await;
+    has_failed(&app, "public", 3).await;
     assert_has(&app.run(&format!("show {id}")).stdout, "supply it again");
 
     assert_has(&supply(&app, &id.to_string(), r#""txn-found""#), "exit 0");
