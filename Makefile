@@ -302,6 +302,11 @@ bench-handler: up ## Measure the way to a handler, through SQS and beside job qu
 	@$(if $(PROGRAM),,cargo build --release --bin outbox)
 	@$(WITH_SERVICES) exec benches/peers/handler/run "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
 
+.PHONY: bench-interfaces
+bench-interfaces: up ## Time the commands, pages, SQL functions and packages on small and large inputs (Linux) [QUICK=1 PARTS=commands PROGRAM=]
+	@$(if $(PROGRAM),,cargo build --release --bin outbox --example conformance)
+	@$(WITH_SERVICES) QUICK=$(QUICK) exec benches/interfaces/run "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
+
 .PHONY: bench-capacity
 bench-capacity: up ## Compare the adaptive concurrency with fixed ones [PARTS=1s POOLS=4 DISPATCHERS=1 ROUNDS= PROGRAM=]
 	@benches/peers/install

@@ -148,7 +148,7 @@ class System:
 
     def start_service(self, name="service", **more):
         def is_up():
-            assert process.poll() is None, f"the service has ended: see {self.logs}"
+            assert self.service.poll() is None, f"the service has ended: see {self.logs}"
             with contextlib.suppress(OSError, http.client.HTTPException):
                 return self.request("GET", "/health")[0] == 200
 
@@ -162,7 +162,7 @@ class System:
             "RESTRICTED_ROLE": self.restricted_role,
             "WEBHOOK_SECRETS": " ".join(SECRETS),
         }
-        process, self.kill_service = self.spawn(name, [serve, self.adapter], **variables, **more)
+        self.service, self.kill_service = self.spawn(name, [serve, self.adapter], **variables, **more)
         eventually("the service responds", is_up, seconds=180)
 
     def request(self, method, path, body=None, headers=None):
