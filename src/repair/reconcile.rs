@@ -235,6 +235,8 @@ impl Reconciliation {
         }
         observations.into_iter().for_each(observe);
 
+        // Only the report waits for these. A repair may store them, since the inbox drops the queue's copy.
+        candidates::exempt_sent_late(&self.sides, &mut messages).await.map_err(ReconcileError::Producer)?;
         let differences = self.tally.add(messages.into_iter());
         self.is_interrupted = false;
         Ok(Some(differences))
@@ -306,7 +308,7 @@ impl Reconciliation {
         Ok((unexplained > 0).then(|| {
             format!(
                 "{unexplained} of the messages that the inbox waits for are not compared, since they are purged, \
-                 erased, unsent or filtered: `blocked` on the inbox lists its waits"
+                 erased, unsent, in flight or filtered: `blocked` on the inbox lists its waits"
             )
         }))
     }

@@ -241,6 +241,25 @@ pub(super) async fn exempt_erased(sides: &Sides, messages: &mut [(Candidate, Loo
     Ok(())
 }
 
+/// Exempts a recent message that entered the queue behind its successors, whose arrival then says nothing about it.
+pub(super) async fn exempt_sent_late(sides: &Sides, messages: &mut [(Candidate, Lookup)]) -> Result<(), StoreError> {
+    let overtaken = messages
+        .iter()
+        .filter(|(message, lookup)| (message.origin, lookup.state) == (Origin::SentRecently, State::Overtaken));
+    let ids: Vec<_> = overtaken.map(|(message, _)| message.id).collect();
+    if ids.is_empty() {
+        return Ok(());
+    }
+
+    let sent_late = producer::sent_late(&sides.producer, &ids).await?;
+    for (message, _) in messages {
+        if message.origin == Origin::SentRecently && sent_late.contains(&message.id) {
+            message.origin = Origin::Exempt(Reason::InFlight);
+        }
+    }
+    Ok(())
+}
+
 /// Exempts a message that the producer has lost, if the producer has a replay of it instead (P11).
 pub(super) async fn exempt_replayed(sides: &Sides, messages: &mut [(Candidate, Lookup)]) -> Result<(), StoreError> {
     let unknown = messages.iter().filter(|(message, _)| message.origin == Origin::Unknown);

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::server;
 use super::server::PAGE;
+use crate::config::dispatcher::MAX_GROUP_BATCHING;
 use crate::inbox;
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
@@ -139,6 +140,12 @@ pub(super) async fn nearest(store: &Store, ids: &[MessageId]) -> Result<Vec<Near
 pub(super) async fn erased(store: &Store, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
     let query = sqlx::query_file_scalar!("src/repair/reconcile/sql/erased.sql", ids);
     query.fetch_all(server::read_only(store)).await.map_err(failed("look up erasures"))
+}
+
+/// Those of the messages that were sent after a successor, because the broker had refused them within a run.
+pub(super) async fn sent_late(store: &Store, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/repair/reconcile/sql/sent_late.sql", ids, i64::from(MAX_GROUP_BATCHING));
+    query.fetch_all(server::read_only(store)).await.map_err(failed("look up overtaken messages"))
 }
 
 /// `None` if no message was ever purged.

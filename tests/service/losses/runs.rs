@@ -7,7 +7,7 @@ use test_support::eventually;
 use test_support::program::{self, Ran};
 use test_support::sqs::{Entry, EntryFault, Fault};
 
-use super::{ORDERS, Pipeline, REFUSAL, message, order_and_event, schedule_of};
+use super::{ORDERS, Pipeline, QUEUE, REFUSAL, message, order_and_event, schedule_of};
 use crate::fixture::{App, STEP};
 
 const INVALID: EntryFault = EntryFault::Refused("InvalidMessageContents", true);
@@ -150,6 +150,23 @@ async fn a_retry_of_an_overtaken_gate_takes_its_place() {
     run(&pipeline.producer, "", format!("retry {id}")).await;
 
     pipeline.until_applied(&["0 1", "0 2", "0 3"]).await;
+    pipeline.stop().await;
+}
+
+#[tokio::test]
+async fn a_retried_gate_is_in_flight_while_it_is_in_the_queue() {
+    let pipeline = Pipeline::with_runs().await;
+    let id = pipeline.overtaken_gate().await;
+    pipeline.sqs.withhold(QUEUE);
+    run(&pipeline.producer, "", format!("retry {id}")).await;
+    pipeline.until_sent().await;
+
+    let program =
+        program::Outbox::on(&pipeline.producer.database).env("CONSUMER_DATABASE_URL", pipeline.consumer.database.url());
+    let ran =
+        tokio::task::spawn_blocking(move || program.run(&["reconcile", "--consumer-schema=ledger"])).await.unwrap();
+
+    assert!(ran.code == 0 && ran.stdout.contains("1 possibly still in flight"), "{ran}");
     pipeline.stop().await;
 }
 
