@@ -132,8 +132,8 @@ pub enum ConfigError {
     Zero(&'static str),
     /// The value is above the maximum.
     #[error(
-        "group batching {0} is invalid: choose 1 to keep strict order, or up to {MAX_GROUP_BATCHING} messages of \
-         an aggregate in one request"
+        "group batching {0} is invalid: leave it unset to keep the order, or choose 1 to {MAX_GROUP_BATCHING} \
+         messages of an aggregate in one request"
     )]
     GroupBatching(u32),
     /// The timeout exceeds half the lease, so a request could outlive it or have no time to queue.
@@ -372,7 +372,7 @@ mod tests {
         max attempts is 0: choose 1 or more
         breaker base is 0: choose 1 or more
         breaker cap is 0: choose 1 or more
-        group batching 11 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
+        group batching 11 is invalid: leave it unset to keep the order, or choose 1 to 10 messages of an aggregate in one request
         publish timeout 1m is too long for the lease 1m: choose at most half of it, for example 10s and 60s
         publish timeout 30s 1ms is too long for the lease 1m: choose at most half of it, for example 10s and 60s
         lease 1s 999ms is too short: choose 2s or more, for example 60s

@@ -66,7 +66,7 @@ async fn settings_that_would_break_a_promise_are_bad_usage() {
         exit 2
         stderr: outbox: max attempts is 0: choose 1 or more
         exit 2
-        stderr: outbox: group batching 11 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
+        stderr: outbox: group batching 11 is invalid: leave it unset to keep the order, or choose 1 to 10 messages of an aggregate in one request
         exit 2
         "
     );
@@ -182,7 +182,7 @@ async fn the_environment_is_refused_as_the_command_line_is() {
         exit 2
         stderr: outbox: batch size 0 is invalid: choose 1 to 10000 rows
         exit 2
-        stderr: outbox: group batching 11 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
+        stderr: outbox: group batching 11 is invalid: leave it unset to keep the order, or choose 1 to 10 messages of an aggregate in one request
         exit 2
         stderr: outbox: --destination (or --queue-url) and --route are both given (OUTBOX_QUEUE_URL and OUTBOX_ROUTES count too): keep one of them
         exit 2

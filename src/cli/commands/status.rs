@@ -326,17 +326,30 @@ fn what_is_left(stats: &Stats, is_owed: bool) -> String {
     if is_owed { format!("{left}, but an inbox is owed done messages") } else { left }
 }
 
-/// What the default of `group-batching` means for one queue.
+/// What the default of `group-batching` means for one queue. The dispatchers' own setting is not known here.
 fn runs_text(QueueReader { queue, inbox, obstacle, .. }: &QueueReader) -> String {
     let inbox = inbox.as_deref().unwrap_or_default();
-    let reason = match obstacle {
-        None => return one_line(&format!("{queue} can get an aggregate's run in one request, since {inbox} waits")),
-        Some(RunObstacle::Unseen) => "no scheduled reconciliation has seen its inbox within five minutes".to_owned(),
-        Some(RunObstacle::NoInbox) => format!("{inbox} is no inbox"),
-        Some(RunObstacle::OldSchema) => format!("{inbox} is not migrated yet"),
-        Some(RunObstacle::NotReading) => format!("no running receiver of {inbox} was reading it at the last look"),
+    let Some(obstacle) = obstacle else {
+        return one_line(&format!(
+            "unless `group-batching` is set, {queue} gets runs of up to ten messages of an aggregate per request, \
+             since {inbox} keeps their order"
+        ));
     };
-    one_line(&format!("by default, {queue} gets one message of an aggregate per request, since {reason}"))
+
+    let reason = match obstacle {
+        RunObstacle::Unseen => "no scheduled reconciliation has seen its inbox within five minutes. For runs, give \
+                                the producer a schedule, or see its log if it has one"
+            .to_owned(),
+        RunObstacle::NoInbox => format!("{inbox} is no inbox, and only an inbox keeps the order of a run"),
+        RunObstacle::OldSchema => format!("{inbox} has an older schema. For runs, upgrade the consumer"),
+        RunObstacle::NotReading => format!(
+            "no running receiver of {inbox} was reading it when the schedule last looked, which it does every minute. \
+             For runs, start the consumer, or check its queue URL and the producer's URL of its database"
+        ),
+    };
+    one_line(&format!(
+        "unless `group-batching` is set, {queue} gets one message of an aggregate per request, since {reason}"
+    ))
 }
 
 fn discards_text(discards: &[Discard]) -> String {

@@ -106,7 +106,7 @@ async fn status_says_that_a_queue_gets_runs() {
 
     let status = run(&pipeline.producer, "", "status".into()).await;
 
-    assert!(status.stdout.contains("orders.fifo can get an aggregate's run in one request"), "{status}");
+    assert!(status.stdout.contains("orders.fifo gets runs of up to ten messages"), "{status}");
     pipeline.stop().await;
 }
 
