@@ -79,9 +79,10 @@ WRITING = [
         AUDITED.format("billing.", "status = 'pending', died_at = NULL", GATES),
     ),
     Command(
-        "`reconcile --repair` of the lost aggregates",
-        f"reconcile --consumer-schema=billing --repair {{lost}} {AT_FULL_SPEED}",
-        f"""INSERT INTO billing.outbox (aggregate_type, aggregate_id, event_type, payload, headers)
+        "`reconcile --repair`",
+        f"reconcile --consumer-schema=billing --repair {AT_FULL_SPEED}",
+        f"""CREATE TEMPORARY TABLE compared AS {STATES_OF_BOTH};
+            INSERT INTO billing.outbox (aggregate_type, aggregate_id, event_type, payload, headers)
             SELECT aggregate_type, aggregate_id, event_type, payload, '{{"outbox:source": "", "outbox:id": ""}}'
             FROM outbox WHERE {OF_LOST_AGGREGATES}""",
     ),
@@ -123,11 +124,7 @@ class Runner:
     def __init__(self, database: Database, file: str) -> None:
         self.database = database
         self.peak_mebibytes = 0.0
-        self.values = {
-            "oldest": database.value("SELECT min(id) FROM outbox"),
-            "lost": " ".join(f"--aggregate=lost-{number + 1}" for number in range(database.size // 1000)),
-            "file": file,
-        }
+        self.values = {"oldest": database.value("SELECT min(id) FROM outbox"), "file": file}
 
         with open(file, "w") as lines:
             for number in range(database.size // 10):
