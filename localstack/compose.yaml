@@ -32,7 +32,7 @@ services:
 
   localstack:
     # Images after 4.14 want an account token.
-    image: ${LOCALSTACK_IMAGE:-localstack/localstack:4.12.0}
+    image: ${LOCALSTACK_IMAGE:-localstack/localstack:4.14.0}
     environment:
       SERVICES: sqs,sns
       # Queue URLs name the address they were asked for at, here the port Docker chose.

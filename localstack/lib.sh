@@ -167,8 +167,8 @@ docker_answers() {
 
 find_python() {
     local name
-    for name in python3.13 python3.12 python3.11 python3.14 python3; do
-        if "$name" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 14))' >/dev/null 2>&1; then
+    for name in python3.15 python3; do
+        if "$name" -c 'import sys; sys.exit(sys.version_info < (3, 15))' >/dev/null 2>&1; then
             command -v "$name"
             return 0
         fi

@@ -28,7 +28,7 @@ fn both_commands_name_everything_in_one_message() {
         "These prerequisites are missing:
   - Rust {} or newer
   - a C compiler
-  - a running Docker with Compose, or Python 3.11 to 3.14 with venv
+  - a running Docker with Compose, or Python 3.15 with venv
   - ps and kill
 Install them, and try again in a new shell:
   sudo apt-get install gcc libc6-dev python3-venv procps
@@ -43,7 +43,7 @@ Install them, and try again in a new shell:
 #[test]
 fn rust_versions_are_compared_as_numbers() {
     let with = |version| refusal(&["demo"], &format!("cargo() {{ :; }}; rustc() {{ echo rustc {version} x; }}"));
-    assert!(with("1.94.0").contains("or newer (found 1.94.0)"));
+    assert!(with("1.99.0").contains("or newer (found 1.99.0)"));
     assert!(!with("1.200.0-nightly").contains("Rust"));
 }
 
@@ -59,6 +59,6 @@ fn the_demo_with_metrics_also_needs_prometheus() {
 }
 
 #[test]
-fn python_3_14_is_enough() {
-    assert!(!refusal(&["demo"], "python3.14() { true; }").contains("Python"));
+fn python_is_found_by_its_versioned_name() {
+    assert!(!refusal(&["demo"], "python3.15() { true; }").contains("Python"));
 }

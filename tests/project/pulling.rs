@@ -12,7 +12,7 @@ docker() {
         "pull postgres:18") echo "Downloading 1 of 9"; echo "toomanyrequests: rate limit" >&2; return 1 ;;
     esac
 }
-python3() { false; }; python3.11() { false; }; python3.12() { false; }; python3.13() { false; }; python3.14() { false; }
+python3() { false; }; python3.15() { false; }
 "#;
 
 #[test]
@@ -29,6 +29,6 @@ fn a_refused_pull_shows_dockers_progress_and_error() {
     assert_eq!(
         String::from_utf8(output.stderr).unwrap(),
         "toomanyrequests: rate limit\nlocalstack: Docker could not pull the images; fix its error above, install \
-         Python 3.11 to 3.14, or set DATABASE_URL and AWS_ENDPOINT_URL.\n"
+         Python 3.15, or set DATABASE_URL and AWS_ENDPOINT_URL.\n"
     );
 }
