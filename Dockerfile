@@ -1,6 +1,6 @@
 # The program with the libraries and certificates it needs; no shell, no root. `make image` builds it.
 # The builder is not `slim`, because librdkafka and OpenSSL need g++, make and perl.
-ARG RUST_IMAGE=rust:1.95-trixie
+ARG RUST_IMAGE=rust:1.100-trixie
 ARG BASE_IMAGE=gcr.io/distroless/cc-debian13
 
 FROM ${RUST_IMAGE} AS build

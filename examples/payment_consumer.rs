@@ -53,7 +53,7 @@ async fn main() -> anyhow::Result<()> {
     sqlx::query(TABLE).execute(&pool).await?;
     let queue_url = std::env::var("QUEUE_URL").context("QUEUE_URL is not set")?;
     // aws-config has a client of its own in its default features; here it is built without them
-    let http = Builder::new().tls_provider(Provider::Rustls(CryptoMode::Ring)).build_https();
+    let http = Builder::new().tls_provider(Provider::Rustls(CryptoMode::AwsLc)).build_https();
     let client = Client::new(&aws_config::from_env().http_client(http).load().await);
     loop {
         for delivery in without_inbox::admitted(&pool, NAME).await? {

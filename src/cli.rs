@@ -30,7 +30,6 @@ mod traces;
 mod unordered;
 
 /// Runs the program `outbox` with this process's arguments.
-#[must_use]
 pub fn main() -> ExitCode {
     let (cli, matches) = match args::parse(std::env::args_os()) {
         Ok(parsed) => parsed,

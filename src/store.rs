@@ -122,7 +122,7 @@ impl Store {
     }
 
     pub(crate) fn bounds(&self) -> Bounds {
-        self.bounds.as_ref().map(|bounds| *bounds.borrow()).unwrap_or_default()
+        self.bounds.as_ref().map_or_default(|bounds| *bounds.borrow())
     }
 
     /// Tells [`watch_arrivals`](Self::watch_arrivals) that received messages have been committed.

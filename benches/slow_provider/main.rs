@@ -99,7 +99,7 @@ impl Shop {
         let mut ticks = interval(TRAFFIC_INTERVAL);
         let mut queries = JoinSet::new();
 
-        for number in 0.. {
+        for number in 0..=u64::MAX {
             ticks.tick().await;
             self.waiting.lock().unwrap().insert(number, Instant::now());
             let mut tx = producer.begin().await.unwrap();

@@ -37,7 +37,7 @@ impl Outbox {
 
     /// A command as an operator would type it.
     pub(crate) fn quoted(&self, arguments: &str) -> String {
-        let schema = self.inbox.map(|schema| format!(" --schema {schema}")).unwrap_or_default();
+        let schema = self.inbox.map_or_default(|schema| format!(" --schema {schema}"));
         format!("`outbox {arguments}{schema}`")
     }
 

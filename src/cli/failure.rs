@@ -100,7 +100,7 @@ fn wanted_format(arguments: &[String], variable: &str) -> LogFormat {
 
 fn print(sentence: &str, format: LogFormat) {
     let sentence = suggestion::completed(safe(sentence));
-    let sentence = scope::current().map(|name| format!("{name}: ")).unwrap_or_default() + &sentence;
+    let sentence = scope::current().map_or_default(|name| format!("{name}: ")) + &sentence;
     let line = match format {
         LogFormat::Json => serde_json::json!({ "error": sentence }).to_string(),
         LogFormat::Human => format!("outbox: {sentence}"),

@@ -314,8 +314,8 @@ async fn carry_out(
         if bulk.yes {
             warn_of(resolution, &overrides);
         } else {
-            let left_out = text::other_versions(&other_versions).map(|note| format!("; {note}")).unwrap_or_default();
-            let order = reordering_warning(plan.reordered()).map(|warning| format!(". {warning}")).unwrap_or_default();
+            let left_out = text::other_versions(&other_versions).map_or_default(|note| format!("; {note}"));
+            let order = reordering_warning(plan.reordered()).map_or_default(|warning| format!(". {warning}"));
             confirm(&with_warnings(&format!("{question}{left_out}{order}"), &overrides), accepted, verb)?;
         }
         execute_plan(plan, store, bulk.rate, verb).await?

@@ -21,8 +21,6 @@ pub(crate) fn export() -> Option<Exporting> {
     if is_off || ![OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT].into_iter().any(is_set) {
         return None;
     }
-    // the exporter's client takes the TLS library of the process; nobody else sets one
-    let _is_set = rustls::crypto::ring::default_provider().install_default();
     let exporter = SpanExporter::builder()
         .with_http()
         .build()

@@ -117,7 +117,7 @@ pub(crate) fn reordering_warning(reordered: &[Reordered]) -> Option<String> {
         aggregates(count),
         messages(moved)
     );
-    let tried = tried_successors(reordered).map(|tried| format!("; {tried}")).unwrap_or_default();
+    let tried = tried_successors(reordered).map_or_default(|tried| format!("; {tried}"));
     (count > 0).then(|| format!("{action}{tried}"))
 }
 

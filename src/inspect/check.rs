@@ -272,7 +272,7 @@ async fn check_version(store: &Store, deadline: Instant) -> (Check, Option<i64>)
 async fn place(store: &Store, deadline: Instant) -> String {
     let surroundings = timeout_at(deadline, surroundings::surroundings(store)).await.ok().and_then(Result::ok);
     let schema = surroundings.and_then(|surroundings| surroundings.schema);
-    schema.map(|schema| format!(", in schema {schema}")).unwrap_or_default()
+    schema.map_or_default(|schema| format!(", in schema {schema}"))
 }
 
 async fn check_privileges(store: &Store, deadline: Instant) -> Check {

@@ -200,7 +200,7 @@ impl<'a> Action<'a> {
     /// A supplied result is not JSON, or exceeds 1 MiB.
     pub fn deciding(self, decision: CallDecision<'a>) -> Result<Self, OperatorError> {
         decision.check().map_err(|reason| OperatorError::InvalidJson { part: "result", reason })?;
-        Ok(Self { call_decision: Some(decision).filter(|_| self.resolution != Answer::Skip), ..self })
+        Ok(Self { call_decision: (self.resolution != Answer::Skip).then_some(decision), ..self })
     }
 
     /// What the action does to a message.

@@ -311,7 +311,6 @@ impl<'a> Plan<'a> {
     }
 
     /// The messages to resolve.
-    #[must_use]
     pub fn accepted(&self) -> impl ExactSizeIterator<Item = MessageId> {
         self.accepted.iter().map(|target| target.seen.id)
     }
@@ -358,6 +357,7 @@ impl<'a> Plan<'a> {
     ///
     /// # Errors
     /// The database failed, or `cancel` completed. Cancellation takes effect between batches.
+    #[expect(clippy::result_large_err, reason = "the error holds the same progress as the result")]
     pub async fn execute(
         self,
         store: &Store,

@@ -96,7 +96,7 @@ impl OrderObstacle {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "message {id} is unchanged, and the order of its aggregate is not restored: {obstacle}{}",
-    successor.map(|id| format!("; see `outbox show row:{id}`")).unwrap_or_default()
+    successor.map_or_default(|id| format!("; see `outbox show row:{id}`"))
 )]
 #[non_exhaustive]
 pub struct OrderRefused {

@@ -43,8 +43,7 @@ async fn read(store: &Store, id: MessageId) -> Result<Viewed, OperatorError> {
     Ok(match body.as_ref().and_then(serde_json::Value::as_str) {
         Some("text") => Viewed { payload: serde_json::from_str(&contents.payload).ok(), is_text: true, headers },
         Some(_) => {
-            let (payload, written) =
-                inspect::original(store, id).await?.map(|it| (it.payload, it.headers)).unwrap_or_default();
+            let (payload, written) = inspect::original(store, id).await?.map_or_default(|it| (it.payload, it.headers));
             Viewed { payload, is_text: false, headers: written.unwrap_or(headers) }
         }
         None => Viewed { payload: Some(contents.payload), is_text: false, headers },

@@ -112,7 +112,7 @@ impl Part {
             None
         };
 
-        let health = dispatcher.as_deref().map(Dispatcher::health).unwrap_or_default();
+        let health = dispatcher.as_deref().map_or_default(Dispatcher::health);
         if setup.host.service().is_some() {
             health.ignore_brokers();
         }

@@ -51,8 +51,7 @@ impl Origin {
 #[cfg(feature = "dispatcher")]
 pub(super) fn handling<F: Future>(trace: Option<Trace>, call: F) -> impl Future<Output = F::Output> {
     #[cfg(feature = "opentelemetry")]
-    let call =
-        opentelemetry::context::FutureExt::with_context(call, trace.as_ref().map(Trace::context).unwrap_or_default());
+    let call = opentelemetry::context::FutureExt::with_context(call, trace.as_ref().map_or_default(Trace::context));
     HANDLED.scope(trace, call)
 }
 

@@ -58,7 +58,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// library of it would take longer to build than everything here.
 fn https() -> SharedHttpClient {
     Builder::new().build_with_connector_fn(|settings, components| {
-        let mut connector = Connector::builder().tls_provider(Provider::Rustls(CryptoMode::Ring));
+        let mut connector = Connector::builder().tls_provider(Provider::Rustls(CryptoMode::AwsLc));
         connector.set_connector_settings(settings.cloned());
         connector.set_sleep_impl(components.and_then(RuntimeComponents::sleep_impl));
         connector.set_proxy_config(Some(ProxyConfig::from_env()));
@@ -88,7 +88,7 @@ pub(crate) fn check_timeouts() -> TimeoutConfig {
 pub(crate) fn query_timeouts(of_client: Option<&TimeoutConfig>) -> TimeoutConfig {
     let longest = CHECK_TIMEOUT.mul_f64(0.99);
     let whole = of_client.and_then(TimeoutConfig::operation_timeout).map_or(longest, |whole| whole.min(longest));
-    of_client.map(TimeoutConfig::to_builder).unwrap_or_default().operation_timeout(whole).build()
+    of_client.map_or_default(TimeoutConfig::to_builder).operation_timeout(whole).build()
 }
 
 /// Requests end, tries and waits included, before this limit does: so the SDK's own error arrives, and no try is left

@@ -18,7 +18,7 @@ impl Proxy {
     pub(crate) fn of(url: &str) -> Option<Self> {
         let target: Uri = url.parse().ok()?;
         let proxy = Matcher::from_env().intercept(&target)?;
-        let port = proxy.uri().port_u16().map(|port| format!(":{port}")).unwrap_or_default();
+        let port = proxy.uri().port_u16().map_or_default(|port| format!(":{port}"));
         let mut variables = [target.scheme_str()?, "all"]
             .into_iter()
             .map(|scheme| format!("{scheme}_proxy"))

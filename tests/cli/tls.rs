@@ -147,7 +147,7 @@ async fn a_bundle_without_a_newline_is_a_warning() {
 /// Why this host and these parameters do not connect. Empty if they do.
 async fn refusal(server: &TlsServer, host: &str, parameters: &str) -> String {
     let url = format!("postgres://outbox@{host}:{}/postgres?{parameters}", server.port);
-    ordered_outbox::Store::connect(&url, 1).await.err().map(|error| error.to_string()).unwrap_or_default()
+    ordered_outbox::Store::connect(&url, 1).await.err().map_or_default(|error| error.to_string())
 }
 
 #[tokio::test]

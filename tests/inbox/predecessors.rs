@@ -394,7 +394,7 @@ async fn an_open_transaction_of_the_predecessors_store_is_waited_for() {
 async fn last_record(service: &Service, previous: Option<i64>) -> (Value, i64) {
     let record = service.records().await.pop().unwrap();
     let id: i64 = record["messageAttributes"]["outbox-id"]["stringValue"].as_str().unwrap().parse().unwrap();
-    let predecessor = previous.map(|previous| format!(" {previous} {RECENTLY} invoice Issued")).unwrap_or_default();
+    let predecessor = previous.map_or_default(|previous| format!(" {previous} {RECENTLY} invoice Issued"));
     (with_link(record, &format!("billing-{id} queue -{predecessor}")), id)
 }
 

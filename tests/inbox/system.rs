@@ -217,7 +217,6 @@ async fn a_failing_part_does_not_stop_the_others() {
         has_failed |= line["error"].as_str().is_some_and(|error| error.starts_with("bank.public: "));
     }
     system.ok("run --service=shop --drain");
-    let _installed_before = rustls::crypto::ring::default_provider().install_default();
     let (client, address) = (reqwest::Client::builder().no_proxy().build().unwrap(), address.unwrap());
     let get = async |path| client.get(format!("http://{address}/{path}")).send().await.unwrap().text().await.unwrap();
     eventually("both are handled", || async { system.handled() == ["Placed", "Paid"] }).await;
@@ -372,7 +371,6 @@ async fn a_service_reconciles_on_its_schedule() {
             break address.to_owned();
         }
     };
-    let _installed_before = rustls::crypto::ring::default_provider().install_default();
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let missing = r#"outbox_reconcile_differences{kind="missing",outbox="shop.public",consumer="bank.ledger"} 1"#;
     eventually("the difference is exported", || async {

@@ -113,7 +113,7 @@ async fn read_and_delete(system: &System, outage: Duration) -> Vec<i64> {
 /// Repairs the inbox whenever it is known to lack a message.
 pub(crate) async fn repair(system: &System) -> Infallible {
     if !system.loses_messages() {
-        return std::future::pending().await;
+        std::future::pending::<()>().await;
     }
 
     // An interrupted repair leaves its holds, until it is repeated.

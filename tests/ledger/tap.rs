@@ -196,7 +196,6 @@ impl Remote {
 }
 
 pub(crate) fn client() -> reqwest::Client {
-    let _installed_before = rustls::crypto::ring::default_provider().install_default();
     reqwest::Client::builder().no_proxy().build().unwrap()
 }
 

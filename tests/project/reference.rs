@@ -50,7 +50,7 @@ fn row(arg: &Arg) -> String {
     let takes_values = arg.get_action().takes_values();
     let value = arg.get_value_names().filter(|_| takes_values).map(|names| names[0].to_string());
     let usage = arg.get_long().map(|name| format!("--{name}")).into_iter().chain(value).collect::<Vec<_>>().join(" ");
-    let mut help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+    let mut help = arg.get_help().map_or_default(ToString::to_string);
     let choices: Vec<_> = arg.get_possible_values().iter().map(|it| it.get_name().to_owned()).collect();
     if takes_values && !choices.is_empty() {
         write!(help, ". One of {}", quoted(choices)).unwrap();

@@ -38,7 +38,7 @@ fn config_with_own_roots(sqs: &Sqs) -> SdkConfig {
     let authority = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let roots = TrustStore::empty().with_pem_certificate(authority.cert.pem());
     let http_client = aws_smithy_http_client::Builder::new()
-        .tls_provider(Provider::Rustls(CryptoMode::Ring))
+        .tls_provider(Provider::Rustls(CryptoMode::AwsLc))
         .tls_context(TlsContext::builder().with_trust_store(roots).build().unwrap())
         .build_https();
     sdk_config(&sqs.endpoint()).into_builder().http_client(http_client).build()

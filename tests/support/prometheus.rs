@@ -144,7 +144,7 @@ impl Prometheus {
     /// What an expression is now: its series, each with its value.
     pub async fn query(&self, expression: &str) -> Vec<Value> {
         let quoted = expression.bytes().fold(String::new(), |quoted, byte| quoted + &format!("%{byte:02X}"));
-        let at = self.at.as_ref().map(|at| format!("&time={at}")).unwrap_or_default();
+        let at = self.at.as_ref().map_or_default(|at| format!("&time={at}"));
         let answer = self.get(&format!("/api/v1/query?query={quoted}{at}")).await;
         assert_eq!(answer["status"], "success", "{expression}: {answer}");
         answer["data"]["result"].as_array().cloned().unwrap_or_default()

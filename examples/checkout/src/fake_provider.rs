@@ -139,7 +139,6 @@ impl FakeProvider {
         }
 
         let Some(url) = self.books().webhook_url.clone() else { return };
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let notice = json!({ "id": format!("approved-{key}"), "key": key }).to_string();
         let post = || reqwest::Client::new().post(&url).body(notice.clone()).send();
         while !post().await.is_ok_and(|response| response.status().is_success()) {

@@ -53,8 +53,6 @@ pub struct Provider {
 
 impl Provider {
     pub fn new(url: String) -> reqwest::Result<Self> {
-        // This fails only if one is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         Ok(Self { http: Client::builder().timeout(TIMEOUT).build()?, url, key_lifetime: KEY_LIFETIME })
     }
 

@@ -167,8 +167,8 @@ fn report(totals: &Totals, setup: &Setup, output: Output) -> anyhow::Result<()> 
 }
 
 async fn announce(setup: &Setup, Part { connections, source, config, .. }: &Part, listen: Listen) {
-    let outbox = inspect::surroundings(&connections.store).await.map(|it| it.place()).unwrap_or_default();
-    let queues = setup.target.as_ref().map(DeliveryTarget::to_string).unwrap_or_default();
+    let outbox = inspect::surroundings(&connections.store).await.map_or_default(|it| it.place());
+    let queues = setup.target.as_ref().map_or_default(DeliveryTarget::to_string);
     info!(
         version = env!("CARGO_PKG_VERSION"),
         owner = config.owner,

@@ -223,7 +223,7 @@ async fn show(
     };
 
     output.write_verbatim(&document, || {
-        let mut written = original.as_ref().map(written).unwrap_or_default();
+        let mut written = original.as_ref().map_or_default(written);
         written.extend(call_result.clone().map(|result| ("call's result", result)));
         let mut whole = contents
             .iter()
@@ -247,12 +247,12 @@ async fn show(
         let advice = advice.or_else(|| display::gates::advice(id, kinds.all(id), args.payload)).or_else(|| {
             can_unskip.then(|| format!("To have it applied after all, run `outbox unskip row:{id} --reason TEXT`."))
         });
-        let advice = advice.map(|advice| format!("\n\n{}", completed(advice))).unwrap_or_default();
+        let advice = advice.map_or_default(|advice| format!("\n\n{}", completed(advice)));
 
         format!(
             "{}{}\n\n{}{}{}{}{advice}{cut}",
             text(&row, received, &owed_to, call, contents.as_ref(), &written),
-            other_version.as_ref().map(|it| replayed_text(id, it, other_contents.as_ref())).unwrap_or_default(),
+            other_version.as_ref().map_or_default(|it| replayed_text(id, it, other_contents.as_ref())),
             story(&row, &history, &replaced, &resends),
             failures_text(&failures),
             repeats_text(&repeats),

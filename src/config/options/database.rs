@@ -244,7 +244,7 @@ impl DatabaseArgs {
         let location = self.service.as_ref().and_then(|name| self.services.get(name));
         Locator {
             service: self.service.clone(),
-            service_options: location.map(|location| location.options.clone()).unwrap_or_default(),
+            service_options: location.map_or_default(|location| location.options.clone()),
             url: file.unwrap_or_else(|| UrlSource::Variable(variable.to_owned())),
             has_file_variable: std::env::var_os("DATABASE_URL_FILE").is_some_and(|path| !path.is_empty()),
             uses_rds_iam: self.database_auth == Auth::RdsIam,
@@ -437,7 +437,7 @@ impl NewShardArgs {
             services: Arc::default(),
             application: None,
         };
-        let schema = database.schema.as_ref().map(|schema| format!(", schema {schema}")).unwrap_or_default();
+        let schema = database.schema.as_ref().map_or_default(|schema| format!(", schema {schema}"));
         let of_new_shard = |problem: String| format!("new shard{schema}: {problem}");
         Login::check_url(&database.url()?).map_err(|error| BadUsage::new(of_new_shard(error.naming(NEW_SHARD_URL))))?;
 

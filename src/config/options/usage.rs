@@ -67,7 +67,7 @@ fn problem(error: &clap::Error) -> String {
         names => format!(" [{label}: {}]", names.join(", ")),
     };
     let choices = list("possible values", ContextKind::ValidValue);
-    let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
+    let cause = error.source().map_or_default(|cause| format!(": {cause}"));
 
     match error.kind() {
         ErrorKind::InvalidValue if value.is_empty() => format!("a value is required for '{arg}'{choices}"),

@@ -354,7 +354,7 @@ async fn sent_types(system: &System, outbox: &Part, store: &Store) -> anyhow::Re
     for (aggregate_type, event_type) in &types {
         let route =
             outbox.routes.iter().find(|route| route.aggregate_type.as_ref().is_none_or(|name| name == aggregate_type));
-        let readers = route.map(|route| system.readers(outbox, &route.destination)).unwrap_or_default();
+        let readers = route.map_or_default(|route| system.readers(outbox, &route.destination));
         let (taking, discarding): (Vec<_>, Vec<_>) =
             readers.into_iter().partition(|inbox| Subscription::new(inbox.event_types()).takes(event_type));
 

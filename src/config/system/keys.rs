@@ -182,7 +182,7 @@ pub(crate) fn json_schema() -> serde_json::Value {
             Shape::List => list.clone(),
             Shape::Routes => json!({ "type": "object", "additionalProperties": list }),
         };
-        property["description"] = key.0.get_help().map(ToString::to_string).unwrap_or_default().into();
+        property["description"] = key.0.get_help().map_or_default(ToString::to_string).into();
         property
     };
     let table = |level, inner: Vec<(&str, Value)>| {

@@ -46,7 +46,7 @@ pub(super) fn fill<T: Args>(settings: &Settings, part: &str) -> Result<T, BadUsa
     }
     // The settings already have the variables that apply to this part.
     let options = options.mut_args(|option| {
-        let values = option.get_long().map(|key| written(settings, key)).unwrap_or_default();
+        let values = option.get_long().map_or_default(|key| written(settings, key));
         let option = option.env(None::<&'static str>);
         if values.is_empty() { option } else { option.default_values(values) }
     });

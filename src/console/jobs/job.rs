@@ -108,7 +108,7 @@ impl JobState {
 
     /// How long it has run.
     pub(crate) fn elapsed(&self) -> Duration {
-        self.started.map(|started| self.ended.unwrap_or_else(Instant::now) - started).unwrap_or_default()
+        self.started.map_or_default(|started| self.ended.unwrap_or_else(Instant::now) - started)
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) async fn run(job: Arc<Job>, selection: Selection, feed: Option<Transp
 async fn execute(job: &Job, selection: &Selection, feed: Option<&Transports>) -> anyhow::Result<()> {
     let Request { live, by, reason, rate, .. } = &job.request;
     let source = live.access.sources.first().map_or("", String::as_str);
-    let queue_url = feed.map(|feed| feed.routing.to_string()).unwrap_or_default();
+    let queue_url = feed.map_or_default(|feed| feed.routing.to_string());
     let (purpose, recipient) = match feed {
         Some(feed) => {
             let recipient = feed.connect(source, &live.store).await.map_err(anyhow::Error::msg)?;

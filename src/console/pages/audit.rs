@@ -61,7 +61,7 @@ impl Address {
 
     fn href(&self, path: &str, outbox: &str, before: Option<i64>) -> String {
         let [aggregate, message] = [&self.aggregate, &self.message].map(|text| text.as_deref().unwrap_or_default());
-        let before = before.map(|id| id.to_string()).unwrap_or_default();
+        let before = before.map_or_default(|id| id.to_string());
         href(path, &[("outbox", outbox), ("aggregate", aggregate), ("message", message), ("before", &before)])
     }
 }
@@ -87,8 +87,7 @@ pub(crate) async fn show(State(app): State<Arc<App>>, Params(address): Params<Ad
         }
         section.card { @match &listed { Ok(listed) => (listed), Err(failure) => (notice(Tone::Bad, &prose(&failure.text))) } }
     };
-    Ok((listed.err().map(|failure| failure.status).unwrap_or_default(), Page::new("/audit", "Audit log", body))
-        .into_response())
+    Ok((listed.err().map_or_default(|failure| failure.status), Page::new("/audit", "Audit log", body)).into_response())
 }
 
 async fn list(live: &Live, address: &Address) -> Result<Markup, Failure> {

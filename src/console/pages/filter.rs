@@ -49,7 +49,7 @@ impl Filter {
     }
 
     pub(super) fn href(&self, path: &str, after: Option<i64>) -> String {
-        let after = after.map(|id| id.to_string()).unwrap_or_default();
+        let after = after.map_or_default(|id| id.to_string());
         let parameters = [
             ("outbox", &self.outbox),
             ("fingerprint", &self.fingerprint),

@@ -170,8 +170,7 @@ pub(crate) async fn show(
         section.card { @match &listed { Ok(listed) => (listed), Err(failure) => (notice(Tone::Bad, &prose(&failure.text))) } }
         @if let Some(live) = connection.live().ok().filter(|live| live.allows(&user)) { (TypedHold::default().card(&live, None)) }
     };
-    Ok((listed.err().map(|failure| failure.status).unwrap_or_default(), Page::new("/holds", "Holds", body))
-        .into_response())
+    Ok((listed.err().map_or_default(|failure| failure.status), Page::new("/holds", "Holds", body)).into_response())
 }
 
 async fn list(live: &Live, user: &User, first: &Address) -> Result<Markup, Failure> {

@@ -370,7 +370,7 @@ fn tiles(live: &Live, status: &Status, heads: Option<&[Blocked]>) -> Markup {
     let latest = status.samples.last().filter(|_| status.dispatchers > 0);
     let sampled =
         latest.map(|it| (now - it.taken_at).as_seconds_f64()).filter(|seconds| *seconds > LATE_SAMPLE_SECONDS);
-    let sampled = sampled.map(|seconds| format!(", {} ago", age(seconds))).unwrap_or_default();
+    let sampled = sampled.map_or_default(|seconds| format!(", {} ago", age(seconds)));
 
     let behind: i64 = heads.unwrap_or_default().iter().map(|head| head.waiting).sum();
     let undelivered = latest.map(|sample| match sample.waiting {

@@ -53,7 +53,7 @@ impl Form {
     }
 
     pub(super) fn for_loss(inbox: Option<&str>) -> Self {
-        Self { purpose: inbox.map(|name| format!("missing:{name}")).unwrap_or_default(), ..Self::default() }
+        Self { purpose: inbox.map_or_default(|name| format!("missing:{name}")), ..Self::default() }
     }
 }
 

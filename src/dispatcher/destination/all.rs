@@ -119,7 +119,7 @@ impl Destinations {
         let route_types = TypeSet::new(publisher.aggregate_types(destination.route()));
         let mut selected_types = TypeSet::default();
         for other in publisher.destinations().iter().filter(|other| other.route() == destination) {
-            selected_types.add(&other.event_type().map(TypeSet::of_event_type).unwrap_or_default());
+            selected_types.add(&other.event_type().map_or_default(TypeSet::of_event_type));
         }
 
         DestinationState {

@@ -365,7 +365,7 @@ mod tests {
 
         fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
             assert_eq!(key.name(), "outbox_order_gaps_total");
-            Counter::from_arc(Arc::clone(&self.0))
+            Counter::from_arc(self.0.clone())
         }
 
         fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {

@@ -23,7 +23,7 @@ impl Task for CounterKeeper {
     const NAME: &'static str = "keeper of counters";
 
     async fn step(&mut self) -> Result<Duration, StoreError> {
-        let targets = self.destinations.as_deref().map(Destinations::all).unwrap_or_default();
+        let targets = self.destinations.as_deref().map_or_default(Destinations::all);
         let queues: Vec<_> = targets.iter().map(|target| target.destination.label()).collect();
         metrics::touch_counters(&queues);
         Ok(INTERVAL)

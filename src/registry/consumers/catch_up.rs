@@ -184,7 +184,7 @@ impl CatchUp {
         let after = (self.position.as_str(), MessageId::MAX);
         let found = debts::next(store, consumer, after, MAX_DEBTS, Sender::Dispatcher).await?;
         let last = found.last().filter(|_| found.len() == MAX_DEBTS);
-        self.position = last.map(|debt| debt.aggregate_id.clone()).unwrap_or_default();
+        self.position = last.map_or_default(|debt| debt.aggregate_id.clone());
         let requests = due_by_request(&found);
         self.pass_found_any |= !requests.is_empty();
         if self.position.is_empty() && !std::mem::take(&mut self.pass_found_any) {

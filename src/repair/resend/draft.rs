@@ -168,7 +168,7 @@ impl Preview {
     /// The end of an error about a selection that matches nothing.
     fn version_hint(&self) -> String {
         let other = self.other_versions.first();
-        other.map(|name| format!("; other versions, such as {name:?}, must be named exactly")).unwrap_or_default()
+        other.map_or_default(|name| format!("; other versions, such as {name:?}, must be named exactly"))
     }
 
     fn count_moves(&mut self, message: &Candidate) {
@@ -340,7 +340,7 @@ impl Draft {
             )));
         }
 
-        self.preview.period = Some(period).filter(|_| is_again && since.or(until).is_some());
+        self.preview.period = (is_again && since.or(until).is_some()).then_some(period);
         (self.preview.since, self.preview.until) = (since, until);
         // Read again, since a purge may have run during the scan.
         let (_, retained) = items::retained(&self.store).await?;

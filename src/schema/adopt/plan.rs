@@ -45,7 +45,7 @@ impl Plan {
             proposal::expression(&table, name)?;
         }
         let mut findings = Findings::default();
-        let mut given = given.or(previous.as_ref().map(|it| it.record.mapping.clone()).unwrap_or_default());
+        let mut given = given.or(previous.as_ref().map_or_default(|it| it.record.mapping.clone()));
         if let Some(previous) = &previous {
             forget_missing_columns(&table, previous, &mut given, &mut findings);
         }

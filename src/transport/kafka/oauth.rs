@@ -69,13 +69,13 @@ async fn request(login: &OAuth, secrets: &Secrets, id: &str, secret: &str) -> Re
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     let private = CertificateDer::pem_slice_iter(secrets.authorities().unwrap_or_default().as_bytes());
     roots.add_parsable_certificates(private.flatten());
-    let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
     let client = Client::builder().tls_backend_preconfigured(tls).redirect(Policy::none()).timeout(TIMEOUT).build()?;
 
-    let scope = login.scope.as_deref().map(|scope| format!("&scope={}", escaped(scope))).unwrap_or_default();
+    let scope = login.scope.as_deref().map_or_default(|scope| format!("&scope={}", escaped(scope)));
     let request = client
         .post(login.url.clone())
         .basic_auth(id, Some(secret))

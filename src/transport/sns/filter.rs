@@ -40,7 +40,7 @@ pub(super) fn obstacle(policy: &str, aggregate_types: Option<&[String]>) -> Opti
         };
         (!wanted.iter().any(can_pass)).then(|| {
             let types = aggregate_types.filter(|_| name == AGGREGATE_TYPE);
-            let types = types.map(|types| format!("; this topic receives {}", types.join(", "))).unwrap_or_default();
+            let types = types.map_or_default(|types| format!("; this topic receives {}", types.join(", ")));
             format!("requires values of {name} that no message has{types}")
         })
     })

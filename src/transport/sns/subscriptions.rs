@@ -46,7 +46,7 @@ pub(super) async fn checks(
 /// is no warning, since the topic does not show whether an inbox reads the queue, or with which setting.
 fn opaque_filter(subscription: &Subscription) -> Option<Check> {
     let is_type = |name: &String| [EVENT_TYPE, AGGREGATE_TYPE].contains(&name.as_str());
-    let names = subscription.attribute_filter().map(attribute_names).unwrap_or_default();
+    let names = subscription.attribute_filter().map_or_default(attribute_names);
     let subject = match names.iter().find(|name| !is_type(name)) {
         Some(name) => format!("the attribute {name:?}"),
         None => subscription.has_body_filter().then(|| "the body".to_owned())?,

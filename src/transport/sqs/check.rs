@@ -156,7 +156,7 @@ const fn is_about_fifo(error: &SqsError) -> bool {
 
 /// Where requests go, if the URL does not show it.
 fn elsewhere(url: &str, endpoint: Option<&str>) -> String {
-    let via = endpoint.and_then(Proxy::of).map(|proxy| format!(", {proxy}")).unwrap_or_default();
+    let via = endpoint.and_then(Proxy::of).map_or_default(|proxy| format!(", {proxy}"));
     match endpoint.map(|endpoint| endpoint.trim_end_matches('/')) {
         Some(endpoint) if !url.starts_with(&format!("{endpoint}/")) => {
             format!(", at the endpoint {}{via}", shown(endpoint))

@@ -47,7 +47,7 @@ impl Endpoint {
 
     /// Names the proxy in parentheses, or is empty.
     pub(super) fn via(&self) -> String {
-        self.proxy.as_ref().map(|proxy| format!(" ({proxy})")).unwrap_or_default()
+        self.proxy.as_ref().map_or_default(|proxy| format!(" ({proxy})"))
     }
 
     pub(super) fn is_https(&self) -> bool {

@@ -64,7 +64,7 @@ pub(super) fn is_throttling(response: &Head) -> bool {
 /// The outcome of a status other than 2xx. The dispatcher then decides whose fault it is (P7).
 pub(super) fn failure(endpoint: &Endpoint, response: &Head, excerpt: &str, now: SystemTime) -> Outcome {
     let code = response.status.as_u16();
-    let reason = response.status.canonical_reason().map(|reason| format!(" {reason}")).unwrap_or_default();
+    let reason = response.status.canonical_reason().map_or_default(|reason| format!(" {reason}"));
 
     let origin = origin(response);
     let remark = match origin {

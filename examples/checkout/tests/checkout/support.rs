@@ -26,7 +26,6 @@ pub async fn serve(router: axum::Router) -> Result<String> {
 }
 
 pub fn http() -> reqwest::Client {
-    let _ = rustls::crypto::ring::default_provider().install_default();
     reqwest::Client::new()
 }
 

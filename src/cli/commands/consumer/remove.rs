@@ -76,7 +76,7 @@ async fn remove((args, outbox): (&RemoveArgs, &Part), database: &DatabaseArgs, o
     let document = json!({ "inbox": inbox, "removed": removed, "owed": backlog.messages, "dry_run": args.dry_run });
     output.write(&document, || {
         let verb = if args.dry_run { "would no longer take" } else { "no longer takes" };
-        let loss = loss.map(|loss| format!(", and does not get {loss}")).unwrap_or_default();
+        let loss = loss.map_or_default(|loss| format!(", and does not get {loss}"));
         format!("{inbox} {verb} {}{loss}", listed_types(&removed))
     })
 }
@@ -89,7 +89,7 @@ fn selection(args: &RemoveArgs, outbox: &Part, consumer: &Consumer) -> Result<Ve
     if !args.aggregate_type.iter().all(|name| types.contains(name)) {
         return Err(BadUsage::new(format!("{inbox} takes only {}: correct --aggregate-type", listed_types(&types))));
     }
-    let routed = args.inbox.routed(outbox)?.map(|routed| routed.aggregate_types).unwrap_or_default();
+    let routed = args.inbox.routed(outbox)?.map_or_default(|routed| routed.aggregate_types);
     types.retain(|name| args.aggregate_type.is_empty() || args.aggregate_type.contains(name));
     types.retain(|name| !routed.iter().any(|it| it == name || it == ALL_TYPES));
     if types.is_empty() {

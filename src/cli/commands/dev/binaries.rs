@@ -43,7 +43,7 @@ pub(super) fn find(given: Option<&Path>, major: Option<i32>) -> anyhow::Result<P
     }
 
     let rejected = rejected.concat();
-    let place = given.map(|folder| format!(" in {}", folder.display())).unwrap_or_default();
+    let place = given.map_or_default(|folder| format!(" in {}", folder.display()));
     match major {
         Some(major) => bail!(
             "the data is of PostgreSQL {major}, whose server was not found{place}: pass its folder with \

@@ -121,7 +121,7 @@ impl DevPlan {
 impl InboxPlan {
     /// Its name in a route.
     pub(super) fn address(&self) -> String {
-        let database = self.service.as_ref().map(|name| format!("@{name}")).unwrap_or_default();
+        let database = self.service.as_ref().map_or_default(|name| format!("@{name}"));
         format!("{INBOX_PREFIX}{}{database}", self.schema)
     }
 }

@@ -90,7 +90,7 @@ impl Report {
 
     /// What selects its outbox or inbox in a command.
     pub(super) fn options(&self) -> String {
-        let service = self.service.as_ref().map(|name| format!("--service={name} ")).unwrap_or_default();
+        let service = self.service.as_ref().map_or_default(|name| format!("--service={name} "));
         format!("{service}--schema={}", shell_word(&self.schema))
     }
 
@@ -224,7 +224,7 @@ impl Report {
     fn line(&self, result: &str, aggregate_id: &str, event_type: &str, detail: &str) {
         let mut document =
             json!({ "result": result, "aggregate_id": aggregate_id, "event_type": event_type, "detail": detail });
-        let name = self.service.as_ref().map(|service| format!("{service}.{}  ", self.schema)).unwrap_or_default();
+        let name = self.service.as_ref().map_or_default(|service| format!("{service}.{}  ", self.schema));
         if !name.is_empty() {
             document["name"] = name.trim_end().into();
         }

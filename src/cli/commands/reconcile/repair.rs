@@ -262,7 +262,7 @@ impl Passes<'_> {
         }
 
         let mandate = Mandate { by: &args.by.clone().name(), reason, rate: args.rate.per_second() };
-        let stop = match &mut self.stop {
+        let stop = match &mut *self.stop {
             Some(stop) => stop,
             stop => stop.insert(stop_token()?),
         };

@@ -48,7 +48,7 @@ pub(super) fn result(report: &Report) -> String {
 }
 
 pub(in crate::cli::commands) fn step(backfill: &BackfillReport) -> String {
-    let resume = backfill.resumes.map(|id| format!("complete resend {id}, and ")).unwrap_or_default();
+    let resume = backfill.resumes.map_or_default(|id| format!("complete resend {id}, and "));
     let action = match backfill.missing {
         _ if backfill.is_blocked => "no backfill, see below".to_owned(),
         0 => "nothing to backfill".to_owned(),

@@ -176,7 +176,7 @@ impl InboundQueue {
             Err(error) => return vec![Check::problem(SOURCE_QUEUE, &error.text)],
         };
         let name = self.name();
-        let via = self.endpoint.as_deref().and_then(Proxy::of).map(|proxy| format!(" ({proxy})")).unwrap_or_default();
+        let via = self.endpoint.as_deref().and_then(Proxy::of).map_or_default(|proxy| format!(" ({proxy})"));
         let mut found = vec![
             if attributes.is_fifo() {
                 Check::ok(SOURCE_QUEUE, format!("{name} keeps order{via}; sqs:ReceiveMessage is not tested"))

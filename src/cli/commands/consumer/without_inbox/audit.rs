@@ -39,5 +39,5 @@ fn text(actions: &[AuditRecord], next_before: Option<i64>) -> String {
             .map(|text| one_line(text))
     });
     text::table(["id", "at", "by", "role", "action", "subject", "reason"], rows)
-        + &next_before.map(|before| format!("\n\nmore: --before {before}")).unwrap_or_default()
+        + &next_before.map_or_default(|before| format!("\n\nmore: --before {before}"))
 }

@@ -56,5 +56,5 @@ fn text(late: &[LateMessage], next_after: Option<i64>) -> String {
         ]
     });
     let header = ["entry", "state", "result", "consumer", "source", "type", "aggregate", "message", "received"];
-    text::table(header, rows) + &next_after.map(|after| format!("\n\nmore: --after {after}")).unwrap_or_default()
+    text::table(header, rows) + &next_after.map_or_default(|after| format!("\n\nmore: --after {after}"))
 }
