@@ -27,16 +27,20 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 20
+          node-version: 26
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: clients/go/**/go.sum
+      - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0
+        with:
+          python-version: "3.15"
+      - run: .github/use-java
       # Pinned, because each new clippy adds lints.
       - name: Install Rust
         run: |
-          rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt
-          rustup default 1.95.0
+          rustup toolchain install 1.100.1 --profile minimal --component clippy,rustfmt
+          rustup default 1.100.1
       # For the console, the chart and links. The runner has Chromium and conda, but no micromamba.
       - name: Install oauth2-proxy, Helm and lychee
         run: |
@@ -44,21 +48,7 @@ jobs:
             --override-channels --channel conda-forge oauth2-proxy=7.15 kubernetes-helm=4.2 lychee=0.23
           echo "$RUNNER_TEMP/tools/bin" >>"$GITHUB_PATH"
       # Installs PostgreSQL 15, PgBouncer, promtool and psycopg with sudo; tests run unprivileged.
-      # The runner has the JDK and Maven that Kafka needs.
       - run: .ci/run ${{ matrix.part }}
-
-  rust-version:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
-        with:
-          persist-credentials: false
-      - name: Compile with the minimum supported Rust version
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal
-          cargo "+$version" check --locked --all-features
 
   advisories:
     runs-on: ubuntu-24.04

@@ -33,15 +33,18 @@ jobs:
           fi
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 24
+          node-version: 26
+      - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0
+        with:
+          python-version: "3.15"
       - name: Install Rust
         run: |
-          rustup toolchain install 1.95.0 --profile minimal
-          rustup default 1.95.0
+          rustup toolchain install 1.100.1 --profile minimal
+          rustup default 1.100.1
       # Compiled on Debian 12, so that the packages run there. The image's base is Debian 13.
       # Not `slim`: librdkafka and OpenSSL need g++, make and perl, which macOS runners also have.
       - if: runner.os == 'Linux'
-        run: make dist RUST_IMAGE=rust:1.95-bookworm
+        run: make dist RUST_IMAGE=rust:1.100-bookworm
       - if: runner.os == 'macOS'
         run: make dist
       - name: Install the wheel and the npm packages, and deliver a message
@@ -82,7 +85,11 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 24
+          node-version: 26
+      - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0
+        with:
+          python-version: "3.15"
+      - run: .github/use-java
       # Go needs no artifact: its proxy reads a tag.
       - name: Build the client packages
         run: |
@@ -207,7 +214,7 @@ jobs:
       # Trusted publishing needs npm 11.5.1 or later.
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 24
+          node-version: 26
       - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
         with:
           path: dist
@@ -238,8 +245,8 @@ jobs:
           persist-credentials: false
       - name: Install Rust
         run: |
-          rustup toolchain install 1.95.0 --profile minimal
-          rustup default 1.95.0
+          rustup toolchain install 1.100.1 --profile minimal
+          rustup default 1.100.1
       - uses: rust-lang/crates-io-auth-action@c6f97d42243bad5fab37ca0427f495c86d5b1a18 # v1.0.5
         id: auth
       # --no-verify, so that no dependency's code runs with the token. `make check-package` compiles
