@@ -198,7 +198,7 @@ impl Login {
     }
 
     fn read(&self) -> Result<Resolved, StoreError> {
-        let unknown = |source| self.failure("?".into(), sqlx::Error::Configuration(source));
+        let unknown = |source| self.failure("an unknown address".into(), sqlx::Error::Configuration(source));
         match &self.origin {
             Origin::Url(url) => {
                 let url = url().map_err(unknown)?;

@@ -40,7 +40,8 @@ pub(super) fn of_result(backfill: &Backfill) -> Vec<Decision> {
 
     let unsent = named(&still_awaited(AtProducer::Unsent)).map(|named| {
         let text = format!(
-            "it waits for {named}, which the producer has not recorded as sent: see {}, and repeat this command",
+            "it waits for {named}, which the producer has not recorded as sent: resolve any gate that {} shows, and \
+             repeat this command",
             link.producer.locator.command("status")
         );
         Decision::new(Topic::Missing, &link.subject, text)
