@@ -2,7 +2,8 @@
 VERSION := v0.10.0
 TARGET := $(abspath ../../target)
 BIN := $(TARGET)/clients/go
-STATICCHECK := $(BIN)/staticcheck-2026.1/bin/staticcheck
+STATICCHECK_VERSION := v0.8.2
+STATICCHECK := $(BIN)/staticcheck-$(STATICCHECK_VERSION)/bin/staticcheck
 DIST := $(TARGET)/dist/clients/go
 DOCS := $(TARGET)/docs/go
 PACKAGES := outboxpgx outboxsql outboxotel outboxtest cmd/outbox-sql
@@ -42,10 +43,5 @@ release-check: dist
 	tools/versions
 	tools/release-check $(abspath $(PROGRAM)) $(DIST)
 
-# Both are release 2026.1. Building it takes over a minute on two cores, so a binary comes first.
 $(STATICCHECK):
-	if command -v micromamba >/dev/null; then \
-	    micromamba create --yes --quiet --prefix $(dir $(@D)) --override-channels --channel conda-forge staticcheck=2026.1; \
-	else \
-	    GOBIN=$(@D) go install honnef.co/go/tools/cmd/staticcheck@v0.7.0; \
-	fi
+	GOBIN=$(@D) go install honnef.co/go/tools/cmd/staticcheck@$(STATICCHECK_VERSION)

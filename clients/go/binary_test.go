@@ -62,7 +62,7 @@ func TestEnqueuedComparesTheBytes(t *testing.T) {
 func TestTraceCountsTheBinaryHeader(t *testing.T) {
 	box, tx := outbox.NewOutbox(pgxDB, outbox.OutboxConfig{Propagator: fixedTrace{}}), outboxtest.Begin(t, pgxDB)
 	headers := map[string]string{}
-	for _, name := range strings.Fields("a b c d e") {
+	for name := range strings.FieldsSeq("a b c d e") {
 		headers[name] = "x"
 	}
 	ids, err := box.Enqueue(t.Context(), tx, scanned.Message(newID(), nil, outbox.WithHeaders(headers)))

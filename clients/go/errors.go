@@ -72,10 +72,15 @@ const (
 	readOnly         = "25006"
 )
 
-// sqlState is empty unless the error came from PostgreSQL, through pgx or lib/pq.
+// serverError is an error of PostgreSQL, from pgx or lib/pq.
+type serverError interface {
+	error
+	SQLState() string
+}
+
+// sqlState is empty unless the error came from PostgreSQL.
 func sqlState(err error) string {
-	var fromServer interface{ SQLState() string }
-	if errors.As(err, &fromServer) {
+	if fromServer, ok := errors.AsType[serverError](err); ok {
 		return fromServer.SQLState()
 	}
 	return ""

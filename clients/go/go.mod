@@ -1,19 +1,19 @@
 module github.com/ordered-outbox/ordered-outbox/clients/go
 
-go 1.25.0
+go 1.27.0
 
 require (
-	github.com/jackc/pgx/v5 v5.13.0
-	github.com/standard-webhooks/standard-webhooks/libraries v1.3.0
-	go.opentelemetry.io/otel v1.41.0
-	go.opentelemetry.io/otel/trace v1.41.0
+	github.com/jackc/pgx/v5 v5.14.1
+	github.com/standard-webhooks/standard-webhooks/libraries v1.4.2
+	go.opentelemetry.io/otel v1.48.0
+	go.opentelemetry.io/otel/trace v1.48.0
 )
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	github.com/jackc/puddle/v2 v2.2.3 // indirect
-	golang.org/x/sync v0.22.0 // indirect
-	golang.org/x/text v0.41.0 // indirect
+	github.com/jackc/puddle/v2 v2.2.4 // indirect
+	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )

@@ -88,8 +88,8 @@ func (in *Inbox[Tx]) read(w http.ResponseWriter, r *http.Request) ([]byte, error
 		return nil, withStatus(http.StatusMethodNotAllowed, errors.New("an inbox accepts only POST"))
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
-	switch {
-	case errors.As(err, new(*http.MaxBytesError)):
+	switch _, isTooLarge := errors.AsType[*http.MaxBytesError](err); {
+	case isTooLarge:
 		return nil, withStatus(http.StatusRequestEntityTooLarge, errors.New("the body is too large"))
 	case err != nil:
 		return nil, withStatus(http.StatusBadRequest, fmt.Errorf("read the body: %w", err))
@@ -113,26 +113,22 @@ func (e *statusError) Unwrap() error { return e.cause }
 
 // describe returns the result of a failure.
 func describe(err error) *result {
-	var (
-		own       *statusError
-		permanent *PermanentError
-		deferred  *DeferredError
-	)
 	// Sprint survives the nil pointer in a non-nil error.
 	text := fmt.Sprint(err)
-	switch {
-	case errors.As(err, &own):
+	if own, ok := errors.AsType[*statusError](err); ok {
 		return &result{own.status, own.headers, text}
-	case errors.Is(err, ErrInvalidPayload):
+	}
+	if errors.Is(err, ErrInvalidPayload) {
 		return &result{http.StatusUnprocessableEntity, map[string]string{"outbox-failure": "invalid"}, text}
-	case errors.As(err, &permanent):
+	}
+	if _, ok := errors.AsType[*PermanentError](err); ok {
 		return &result{http.StatusUnprocessableEntity, map[string]string{"outbox-failure": "permanent"}, text}
-	case errors.As(err, &deferred):
+	}
+	if deferred, ok := errors.AsType[*DeferredError](err); ok {
 		seconds := strconv.FormatInt(max(1, int64(math.Ceil(deferred.Delay.Seconds()))), 10)
 		return &result{http.StatusConflict, map[string]string{"outbox-failure": "deferred", "retry-after": seconds}, text}
-	default:
-		return &result{http.StatusInternalServerError, nil, typeName(err) + ": " + text}
 	}
+	return &result{http.StatusInternalServerError, nil, typeName(err) + ": " + text}
 }
 
 // typeName skips the types of fmt.Errorf and errors.New, which say nothing about the cause.
