@@ -97,6 +97,9 @@ func (c checker) structure(members map[string]any, fields []field, path string) 
 	for _, key := range slices.Sorted(maps.Keys(members)) {
 		i := match(fields, key)
 		if i < 0 {
+			if members[key], err = c.check(members[key], unknownMemberType(fields), path+".*"); err != nil {
+				return err
+			}
 			continue
 		}
 		f := fields[i]
@@ -126,10 +129,10 @@ func fits(value any, t reflect.Type) bool {
 
 // match finds the field of a key as encoding/json does: exactly, or else in any case.
 func match(fields []field, key string) int {
-	if i := slices.IndexFunc(fields, func(f field) bool { return f.name == key }); i >= 0 {
+	if i := slices.IndexFunc(fields, func(f field) bool { return !f.isFallback && f.name == key }); i >= 0 {
 		return i
 	}
-	return slices.IndexFunc(fields, func(f field) bool { return strings.EqualFold(f.name, key) })
+	return slices.IndexFunc(fields, func(f field) bool { return !f.isFallback && strings.EqualFold(f.name, key) })
 }
 
 // isRounded reports an integer that is neither the exact nor the shortest form of a float.

@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"math/big"
 	"reflect"
@@ -263,9 +264,9 @@ func isLock(t reflect.Type) bool {
 // isWriteOnly reports a value that encodes itself, and whose type cannot hold the result.
 func isWriteOnly(v reflect.Value) bool {
 	switch v.Addr().Interface().(type) {
-	case json.Unmarshaler, encoding.TextUnmarshaler:
+	case json.Unmarshaler, jsonv2.UnmarshalerFrom, encoding.TextUnmarshaler:
 		return false
-	case json.Marshaler, encoding.TextMarshaler:
+	case json.Marshaler, jsonv2.MarshalerTo, encoding.TextMarshaler, encoding.TextAppender:
 		return !fits(v.Addr().Interface(), v.Type())
 	default:
 		return false

@@ -2,10 +2,11 @@ package payload
 
 import (
 	"bytes"
-	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 )
 
@@ -96,8 +97,12 @@ func droppedByEmbedding(v reflect.Value, data []byte) (name string, isLost bool)
 // hasIgnoredMember reports a one-way alias: the decoder ignores a member, and no member fills a
 // field that has a value. A member that only adds something, such as a total, loses nothing.
 func hasIgnoredMember(v reflect.Value, data []byte) bool {
+	switch v.Addr().Interface().(type) {
+	case json.Unmarshaler, jsonv2.UnmarshalerFrom:
+		return false
+	}
 	var members map[string]json.RawMessage
-	if _, readsItself := v.Addr().Interface().(json.Unmarshaler); readsItself || json.Unmarshal(data, &members) != nil {
+	if json.Unmarshal(data, &members) != nil {
 		return false
 	}
 	fields := fieldsOf(v.Type())
@@ -122,7 +127,7 @@ func marshalsItself(v reflect.Value) bool {
 	if v.CanAddr() && t.Kind() != reflect.Pointer {
 		t = reflect.PointerTo(t)
 	}
-	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+	return slices.ContainsFunc(marshalers, t.Implements)
 }
 
 func isSet(v reflect.Value, f field) bool {

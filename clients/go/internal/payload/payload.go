@@ -4,6 +4,8 @@ package payload
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"reflect"
@@ -57,7 +59,7 @@ func marshal(value reflect.Value, path string) ([]byte, error) {
 	}
 	var tree any
 	if err := unmarshal(data, &tree); err != nil {
-		return nil, unmarshalError(err, path)
+		return nil, unmarshalError(err, data, reflect.TypeFor[any](), path)
 	}
 	if tree, err = (checker{fillsNil: true}).check(tree, value.Type(), path); err != nil {
 		return nil, err
@@ -76,7 +78,7 @@ func decode(data []byte, pointer reflect.Value, path string) error {
 		return err
 	}
 	if failure != nil {
-		return unmarshalError(failure, path)
+		return unmarshalError(failure, data, pointer.Type().Elem(), path)
 	}
 	return nil
 }
@@ -89,27 +91,53 @@ func unmarshal(data []byte, into any) error {
 }
 
 func marshalError(err error) error {
-	var (
-		method      *json.MarshalerError
-		unsupported *json.UnsupportedTypeError
-	)
-	switch {
-	case errors.As(err, &method):
+	if method, ok := errors.AsType[*json.MarshalerError](err); ok {
 		return fmt.Errorf("a %s in the payload failed to marshal itself", method.Type)
-	case errors.As(err, &unsupported):
-		return fmt.Errorf("JSON cannot represent the type %s", unsupported.Type)
-	default:
-		return errors.New("JSON cannot represent a value in the payload, such as NaN, an infinity or a cycle")
 	}
+	if unsupported, ok := errors.AsType[*json.UnsupportedTypeError](err); ok {
+		return fmt.Errorf("JSON cannot represent the type %s", unsupported.Type)
+	}
+	return errors.New("JSON cannot represent a value in the payload, such as NaN, an infinity or a cycle")
 }
 
-func unmarshalError(err error, path string) error {
-	var mismatch *json.UnmarshalTypeError
-	if !errors.As(err, &mismatch) {
+// unmarshalError describes why data could not be decoded as a t.
+func unmarshalError(err error, data []byte, t reflect.Type, path string) error {
+	mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err)
+	if !ok {
 		return fmt.Errorf("a value has the wrong format for its type (%T)", err)
 	}
-	if mismatch.Field != "" {
-		path += "." + mismatch.Field
+	// mismatch.Field includes the keys of maps, which are data, and its dots are ambiguous.
+	err = jsonv2.Unmarshal(data, reflect.New(t).Interface(),
+		json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false))
+	if located, ok := errors.AsType[*jsonv2.SemanticError](err); ok {
+		path += pathOf(located.JSONPointer, t)
 	}
 	return fmt.Errorf("%s does not fit the type %s", path, mismatch.Type)
+}
+
+// pathOf names a place in the JSON of a t, without the keys of maps.
+func pathOf(pointer jsontext.Pointer, t reflect.Type) (path string) {
+	for token := range pointer.Tokens() {
+		for t.Kind() == reflect.Pointer {
+			t = t.Elem()
+		}
+		switch kind := t.Kind(); {
+		case hasOwnFormat(t):
+			return path
+		case kind == reflect.Slice, kind == reflect.Array:
+			path, t = path+"["+token+"]", t.Elem()
+		case kind == reflect.Map:
+			path, t = path+".*", t.Elem()
+		case kind == reflect.Struct:
+			fields := fieldsOf(t)
+			if i := match(fields, token); i >= 0 {
+				path, t = path+"."+fields[i].name, fields[i].Type
+			} else {
+				path, t = path+".*", unknownMemberType(fields)
+			}
+		default:
+			return path
+		}
+	}
+	return path
 }

@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"database/sql"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"math"
 	"math/big"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -111,6 +114,65 @@ func TestWrongTypeIsRejected(t *testing.T) {
 		{decoded[item](`["s3cret"]`), "error: payload does not fit"},
 		{decoded[one[time.Time]](`{"v": "s3cret"}`), "error: payload.v does not have the format of time.Time"},
 		{decoded[item](`{"cents": 1, "CENTS": 2}`), "error: payload.cents occurs twice"},
+	}.check(t)
+}
+
+func TestMismatchIsLocatedWithoutMapKeys(t *testing.T) {
+	type extensible struct {
+		Rest map[string]int `json:",embed"`
+	}
+	cases{
+		{decoded[map[string]int](`{"s3cret": "a"}`), "error: payload.* does not fit the type int"},
+		{decoded[map[int]int](`{"s3cret": 1}`), "error: payload.* does not fit the type int"},
+		{decoded[one[map[string][]*item]](`{"V": {"a.s3cret/b": [null, {"cents": ""}]}}`), "error: payload.v.*[1].cents does not fit"},
+		{decoded[extensible](`{"s3cret": "a"}`), "error: payload.* does not fit the type int"},
+	}.check(t)
+}
+
+// streamed has only the methods of encoding/json/v2, which encoding/json also calls.
+type streamed struct{ cents int64 }
+
+func (s streamed) MarshalJSONTo(to *jsontext.Encoder) error {
+	return jsonv2.MarshalEncode(to, item{s.cents})
+}
+
+func (s *streamed) UnmarshalJSONFrom(from *jsontext.Decoder) error {
+	var read item
+	err := jsonv2.UnmarshalDecode(from, &read)
+	s.cents = read.Cents
+	return err
+}
+
+type appended struct{ text string }
+
+func (a appended) AppendText(to []byte) ([]byte, error) { return append(to, a.text...), nil }
+
+func TestStreamingMethodsAreAFormat(t *testing.T) {
+	if IsHidden(reflect.TypeFor[streamed]()) {
+		t.Error("a type with its own format counts as hidden")
+	}
+	cases{
+		{encoded(one[streamed]{streamed{5}}), `{"v":{"cents":5}}`},
+		{decoded[one[streamed]](`{"v": "s3cret"}`), "error: payload.v does not have the format of payload.streamed"},
+		{enqueued(one[appended]{appended{"a"}}), `warning: payload.v {"v":"a"}`},
+		{encoded(one[any]{json.Number("1.10")}), `{"v":1.10}`},
+	}.check(t)
+}
+
+func TestEmbedOptionPromotesMembers(t *testing.T) {
+	type flat struct {
+		Item item               `json:",embed"`
+		Rest map[string]float64 `json:",embed"`
+	}
+	type raw struct {
+		Rest jsontext.Value `json:",embed"`
+	}
+	cases{
+		{decoded[flat](`{"cents": 1}`), `{"cents":1}`},
+		{decoded[flat](`{"cents": 1, "rest": 2}`), `{"cents":1,"rest":2}`},
+		{decoded[flat](`{}`), "error: payload.cents is missing"},
+		{decoded[flat](`{"cents": 1, "s3cret": 9007199254740993}`), "error: payload.* would lose digits"},
+		{decoded[raw](`{"a": null}`), `{"a":null}`},
 	}.check(t)
 }
 

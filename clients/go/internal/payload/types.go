@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"reflect"
 	"slices"
 	"strings"
@@ -16,6 +17,8 @@ type field struct {
 	reflect.StructField
 	name       string
 	isOptional bool
+	// isFallback marks an embedded map or jsontext.Value, which holds the members without a field.
+	isFallback bool
 }
 
 // A payload asks these of its type for every value. Callers must not change the fields.
@@ -38,7 +41,7 @@ func cached[T any](compute func(reflect.Type) T) func(reflect.Type) T {
 // findFields flattens embedded structs breadth first, so that the outermost field of a name wins.
 func findFields(t reflect.Type) []field {
 	var fields []field
-	queue := []field{{StructField: reflect.StructField{Type: t}}}
+	queue := []field{{Type: t}}
 	for next := 0; next < len(queue); next++ {
 		outer := queue[next]
 		for i := range outer.Type.NumField() {
@@ -51,20 +54,38 @@ func findFields(t reflect.Type) []field {
 			if inner.Kind() == reflect.Pointer {
 				inner = inner.Elem()
 			}
-			isEmbedded := f.Anonymous && inner.Kind() == reflect.Struct
+			hasEmbedOption := slices.Contains(tag[1:], "embed")
+			isEmbedded := (f.Anonymous || hasEmbedOption && f.IsExported()) && inner.Kind() == reflect.Struct
 			switch {
 			case f.Tag.Get("json") == "-", !f.IsExported() && !isEmbedded:
 			case isEmbedded && tag[0] == "":
 				if f.Type = inner; !slices.ContainsFunc(queue, func(seen field) bool { return seen.Type == inner }) {
 					queue = append(queue, f)
 				}
-			case !slices.ContainsFunc(fields, func(seen field) bool { return seen.name == f.name }):
+			case hasEmbedOption && tag[0] == "":
+				f.isOptional, f.isFallback = true, true
+				fields = append(fields, f)
+			case !slices.ContainsFunc(fields, func(seen field) bool { return !seen.isFallback && seen.name == f.name }):
 				f.isOptional = f.isOptional || slices.Contains(tag[1:], "omitempty") || slices.Contains(tag[1:], "omitzero")
 				fields = append(fields, f)
 			}
 		}
 	}
 	return fields
+}
+
+// unknownMemberType returns the type that a member without a field is decoded as.
+func unknownMemberType(fields []field) reflect.Type {
+	if i := slices.IndexFunc(fields, func(f field) bool { return f.isFallback }); i >= 0 {
+		t := fields[i].Type
+		if t.Kind() == reflect.Pointer {
+			t = t.Elem()
+		}
+		if t.Kind() == reflect.Map {
+			return t.Elem()
+		}
+	}
+	return reflect.TypeFor[any]()
 }
 
 // IsHidden reports a struct that has fields, of which encoding/json sees none.
@@ -79,12 +100,22 @@ func isOptional(t reflect.Type) bool {
 	return t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface
 }
 
+// marshalers are the interfaces through which encoding/json lets a type write itself.
+var marshalers = []reflect.Type{
+	reflect.TypeFor[json.Marshaler](), reflect.TypeFor[jsonv2.MarshalerTo](),
+	reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[encoding.TextAppender](),
+}
+
+var unmarshalers = []reflect.Type{
+	reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[jsonv2.UnmarshalerFrom](),
+	reflect.TypeFor[encoding.TextUnmarshaler](),
+}
+
 // implementsFormat reports a type whose JSON does not follow from its structure, such as time.Time.
+// A json.Number has such methods, but is a plain number.
 func implementsFormat(t reflect.Type) bool {
-	return slices.ContainsFunc([]reflect.Type{
-		reflect.TypeFor[json.Marshaler](), reflect.TypeFor[json.Unmarshaler](),
-		reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[encoding.TextUnmarshaler](),
-	}, reflect.PointerTo(t).Implements)
+	return t != reflect.TypeFor[json.Number]() &&
+		slices.ContainsFunc(slices.Concat(marshalers, unmarshalers), reflect.PointerTo(t).Implements)
 }
 
 // isZeroNull reports a type that can hold null, such as json.RawMessage or pgtype.Text.
