@@ -8,75 +8,66 @@
 
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
-import java.io.IOException;
-import java.io.PrintWriter;
-import java.time.Duration;
-import java.util.List;
-import java.util.Map;
-import java.util.Scanner;
-import java.util.stream.IntStream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-public final class Witness {
-    private static final int PARTITIONS = 6;
-    private static final ObjectMapper JSON = new ObjectMapper();
+final int PARTITIONS = 6;
+final ObjectMapper JSON = new ObjectMapper();
 
-    public static void main(String[] arguments) throws Exception {
-        Map<String, Object> config = Map.of("bootstrap.servers", arguments[0]);
-        var text = new StringDeserializer();
-        try (var admin = Admin.create(config);
-                var consumer = new KafkaConsumer<>(config, text, text);
-                var input = new Scanner(System.in);
-                var output = new PrintWriter(System.out)) {
-            while (input.hasNext()) {
-                String command = input.next();
-                String topic = input.next();
-                switch (command) {
-                    case "create" -> admin.createTopics(List.of(newTopic(topic))).all().get();
-                    case "delete" -> admin.deleteTopics(List.of(topic)).all().get();
-                    case "count" -> output.println(count(consumer, topic));
-                    case "read" -> read(consumer, topic, output);
-                    default -> throw new IllegalArgumentException("unknown command " + command);
-                }
-                output.println();
-                output.flush();
+void main(String[] arguments) throws Exception {
+    Map<String, Object> config = Map.of("bootstrap.servers", arguments[0]);
+    var text = new StringDeserializer();
+    try (var admin = Admin.create(config);
+            var consumer = new KafkaConsumer<>(config, text, text);
+            var input = new Scanner(System.in);
+            var output = new PrintWriter(System.out)) {
+        while (input.hasNext()) {
+            String command = input.next();
+            String topic = input.next();
+            switch (command) {
+                case "create" -> admin.createTopics(List.of(newTopic(topic))).all().get();
+                case "delete" -> admin.deleteTopics(List.of(topic)).all().get();
+                case "count" -> output.println(count(consumer, topic));
+                case "read" -> read(consumer, topic, output);
+                default -> throw new IllegalArgumentException("unknown command " + command);
             }
+            output.println();
+            output.flush();
         }
     }
+}
 
-    private static NewTopic newTopic(String name) {
-        return new NewTopic(name, PARTITIONS, (short) 1)
-                .configs(Map.of("message.timestamp.type", "LogAppendTime"));
-    }
+NewTopic newTopic(String name) {
+    return new NewTopic(name, PARTITIONS, (short) 1)
+            .configs(Map.of("message.timestamp.type", "LogAppendTime"));
+}
 
-    private static List<TopicPartition> partitions(String topic) {
-        return IntStream.range(0, PARTITIONS).mapToObj(n -> new TopicPartition(topic, n)).toList();
-    }
+List<TopicPartition> partitions(String topic) {
+    return IntStream.range(0, PARTITIONS).mapToObj(n -> new TopicPartition(topic, n)).toList();
+}
 
-    private static long count(KafkaConsumer<String, String> consumer, String topic) {
-        return consumer.endOffsets(partitions(topic)).values().stream().reduce(0L, Long::sum);
-    }
+long count(KafkaConsumer<String, String> consumer, String topic) {
+    return consumer.endOffsets(partitions(topic)).values().stream().reduce(0L, Long::sum);
+}
 
-    private static void read(KafkaConsumer<String, String> consumer, String topic, PrintWriter output)
-            throws IOException {
-        consumer.assign(partitions(topic));
-        consumer.seekToBeginning(partitions(topic));
-        for (long left = count(consumer, topic); left > 0; ) {
-            var records = consumer.poll(Duration.ofSeconds(30));
-            if (records.isEmpty()) {
-                throw new IOException("the broker did not return the last " + left + " records");
-            }
-            for (var record : records) {
-                JsonNode payload = JSON.readTree(record.value());
-                output.println(record.key() + " " + payload.get("version").asLong() + " "
-                        + payload.get("at").asLong() + " " + record.timestamp());
-            }
-            left -= records.count();
+void read(KafkaConsumer<String, String> consumer, String topic, PrintWriter output)
+        throws IOException {
+    consumer.assign(partitions(topic));
+    consumer.seekToBeginning(partitions(topic));
+    for (long left = count(consumer, topic); left > 0; ) {
+        var records = consumer.poll(Duration.ofSeconds(30));
+        if (records.isEmpty()) {
+            throw new IOException("the broker did not return the last " + left + " records");
         }
-        consumer.unsubscribe();
+        for (var record : records) {
+            JsonNode payload = JSON.readTree(record.value());
+            output.println(record.key() + " " + payload.get("version").asLong() + " "
+                    + payload.get("at").asLong() + " " + record.timestamp());
+        }
+        left -= records.count();
     }
+    consumer.unsubscribe();
 }
