@@ -98,7 +98,7 @@ async function coercion(schema: StandardSchemaV1, input: unknown, output: unknow
 
 /** Reads the payload before its first pause if the schema allows that, since the caller may reuse it. */
 async function expectations(schema: StandardSchemaV1, payload: unknown, json: unknown): Promise<Expectation[]> {
-    if (isDeepStrictEqual(payload, json)) return [];
+    if (equalsJson(payload, json)) return [];
     try {
         const validating = schema["~standard"].validate(payload);
         const result = "then" in validating ? await validating : validating;
@@ -109,6 +109,17 @@ async function expectations(schema: StandardSchemaV1, payload: unknown, json: un
     }
 }
 
+/** `isDeepStrictEqual` compares constructors and not prototypes, so it would miss inherited members. */
+function equalsJson(given: unknown, json: unknown): boolean {
+    if (!isObject(given) || !isObject(json)) return Object.is(given, json);
+    if (Object.getPrototypeOf(given) !== Object.getPrototypeOf(json)) return false;
+    const keys = Object.keys(given);
+    return (
+        keys.length === Object.keys(json).length &&
+        keys.every((key) => Object.hasOwn(json, key) && equalsJson(given[key], json[key]))
+    );
+}
+
 /** `meant` is the schema's output for `given`. Its members, unlike those of JSON, include getters. */
 function* differences(given: unknown, json: unknown, meant: unknown, path: Path): Generator<Expectation> {
     if (given === undefined || Object.is(given, json)) return;
@@ -116,7 +127,7 @@ function* differences(given: unknown, json: unknown, meant: unknown, path: Path)
         for (const [key, member] of Object.entries(meant)) {
             yield* differences(valueAt(given, [key]), valueAt(json, [key]), member, [...path, key]);
         }
-    } else if (!isDeepStrictEqual(given, json)) {
+    } else if (!equalsJson(given, json)) {
         // `String` prints a time in another form than JSON does.
         const isTime = typeof json === "string" && Date.parse(json) === Number(given);
         yield [path, isTime ? [formOf(meant), formOf(given)] : [formOf(meant)]];
