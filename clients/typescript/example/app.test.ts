@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { deliver, enqueuedBy, withRollback } from "ordered-outbox/testing";
-import { adapter, app, inbox, OrderPaid, outbox, sql } from "./app.js";
+import { adapter, app, inbox, OrderPaid, outbox, sql } from "./app.ts";
 
 after(() => sql.end());
 test("a payment is announced, and booked once", async () => {

@@ -1,5 +1,5 @@
 import { inboxSql, outboxSql } from "ordered-outbox/migrations";
-import { sql } from "./app.js";
+import { sql } from "./app.ts";
 
 const tables = "CREATE TABLE orders (id text); CREATE TABLE ledger (order_id text, cents int)";
 await sql.unsafe(outboxSql("public", { version: 67 }));

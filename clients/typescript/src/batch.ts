@@ -20,7 +20,7 @@ export function parseMessages(body: Uint8Array): Envelope[] | undefined {
         return envelope && [envelope];
     }
     const envelopes: Envelope[] = [];
-    for (let start = 0; start !== -1; ) {
+    for (let start = 0; start !== -1;) {
         const next = body.indexOf(SEPARATOR, start + 1);
         const element = body.subarray(start + 1, next === -1 ? body.length : next);
         const envelope = element.at(-1) === NEWLINE && parseEnvelope(element);
