@@ -1,9 +1,6 @@
-// Binary bodies are stored and sent as Base64. `Buffer` is avoided, since only Node has it.
+// Binary bodies are stored and sent as Base64.
 
 export const BINARY_HEADER = "outbox-binary";
-
-// Each byte of a chunk is one argument of a call.
-const CHUNK_BYTES = 8192;
 
 /** `instanceof` would miss an array from another realm, as under Jest. */
 export function isBytes(value: unknown): value is Uint8Array {
@@ -12,17 +9,7 @@ export function isBytes(value: unknown): value is Uint8Array {
 
 /** The text body that stores these bytes. It cannot be empty, so zero bytes are a newline. */
 export function toTextBody(bytes: Uint8Array): string {
-    let characters = "";
-    for (let start = 0; start < bytes.length; start += CHUNK_BYTES) {
-        characters += String.fromCharCode(...bytes.subarray(start, start + CHUNK_BYTES));
-    }
-    return btoa(characters) || "\n";
-}
-
-/** Throws unless the text is Base64. */
-export function fromBase64(text: string): Uint8Array {
-    const characters = atob(text);
-    return new Uint8Array(characters.length).map((_, place) => characters.charCodeAt(place));
+    return bytes.toBase64() || "\n";
 }
 
 /** A content type in lowercase, without its parameters. Returns nothing if it is malformed. */

@@ -1,4 +1,4 @@
-import { fromBase64, mediaType } from "./binary.js";
+import { mediaType } from "./binary.js";
 import { InvalidPayloadError } from "./errors.js";
 import type { EventDefinition, ReceivedEvent } from "./event.js";
 import { type Decoded, decode } from "./payload.js";
@@ -56,7 +56,7 @@ export function parseEnvelope(request: Uint8Array): Envelope | undefined {
 function bodyOf(members: Members, headers: object, json: string): Body | undefined {
     const { data, data_base64: base64, datacontenttype: contentType } = members;
     if (typeof base64 === "string" && data === undefined) {
-        return { kind: "binary", bytes: fromBase64(base64), contentType };
+        return { kind: "binary", bytes: Uint8Array.fromBase64(base64), contentType };
     }
     if (Object.keys(members).at(-1) !== "data") return undefined;
     if (data === null && TOMBSTONE_HEADER in headers) return { kind: "tombstone" };

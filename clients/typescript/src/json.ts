@@ -1,9 +1,7 @@
-// JSON that keeps every digit. Node 20 has neither `JSON.rawJSON` nor a reviver's source text, so
-// long numbers pass through the built-in functions as strings with a random prefix.
+// JSON that keeps every digit.
 import { InvalidMessageError } from "./errors.js";
 
 const MAY_LOSE_DIGITS = /\d[\d.]{15}|\d[eE][+-]?\d{3}/;
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 /**
  * Parses valid JSON. An integer beyond 2^53 becomes a bigint, and any other number that a double
@@ -11,15 +9,11 @@ const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
  */
 export function parse(json: string): unknown {
     if (!MAY_LOSE_DIGITS.test(json)) return JSON.parse(json);
-    const prefix = crypto.randomUUID();
-    const marked = json.replace(STRING_OR_NUMBER, (token) => {
-        if (token.startsWith('"')) return token;
-        if (/^-?\d+$/.test(token)) return Number.isSafeInteger(Number(token)) ? token : `"${prefix}${token}"`;
-        return significantDigits(token) === significantDigits(String(Number(token))) ? token : `"${token}"`;
+    return JSON.parse(json, (_key, value: unknown, { source = "" }) => {
+        if (typeof value !== "number") return value;
+        if (/^-?\d+$/.test(source)) return Number.isSafeInteger(value) ? value : BigInt(source);
+        return significantDigits(source) === significantDigits(String(value)) ? value : source;
     });
-    return JSON.parse(marked, (_key, value: unknown) =>
-        typeof value === "string" && value.startsWith(prefix) ? BigInt(value.slice(prefix.length)) : value,
-    );
 }
 
 function significantDigits(number: string): string {
@@ -29,17 +23,15 @@ function significantDigits(number: string): string {
 
 /** Writes a bigint as a number, and rejects what `JSON.stringify` would silently drop or change. */
 export function stringify(payload: unknown): string {
-    const prefix = crypto.randomUUID();
-    const json = JSON.stringify(payload, function (this: Record<string, unknown>, key, value: unknown) {
+    return JSON.stringify(payload, function (this: Record<string, unknown>, key, value: unknown) {
         // `value` has been through `toJSON`, which many applications add to BigInt.
         const original = this[key];
-        if (typeof original === "bigint") return `${prefix}${original}`;
+        if (typeof original === "bigint") return JSON.rawJSON(String(original));
         const isOptionalMember = value === undefined && key !== "" && !Array.isArray(this);
         const problem = isOptionalMember ? undefined : problemOf(original, value);
         if (problem) throw new InvalidMessageError(`the payload${key && `'s member ${key}`} is ${problem}`);
         return value;
     });
-    return json.replace(new RegExp(`"${prefix}(-?\\d+)"`, "g"), "$1");
 }
 
 function problemOf(original: unknown, value: unknown): string | undefined {

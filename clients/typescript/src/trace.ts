@@ -41,8 +41,7 @@ export async function inTraceOf(trace: Trace, tx: object, handle: () => Promise<
     const call: Call = { trace };
     callByTx.set(tx, call);
     try {
-        // Before Node 24, an async context slows every promise. A service without traces needs none.
-        await (trace.traceparent || API in globalThis ? currentCall.run(call, handle) : handle());
+        await currentCall.run(call, handle);
     } finally {
         call.trace = undefined;
     }

@@ -15,7 +15,6 @@ import {
     paidRequest,
     post,
     secrets,
-    signal,
     statuses,
     stopClock,
 } from "./support.js";
@@ -178,7 +177,7 @@ export function describeAdapter<Tx>(name: string, connect: Connect<Tx>, shared?:
 
         test("closes tx when the handler returns", async () => {
             const id = newId();
-            const kept = signal<{ tx: Tx }>();
+            const kept = Promise.withResolvers<{ tx: Tx }>();
             await deliver(
                 inboxWith(async (_, tx) => kept.resolve({ tx })),
                 paid(),
@@ -189,7 +188,7 @@ export function describeAdapter<Tx>(name: string, connect: Connect<Tx>, shared?:
 
         test("a busy handler writes nothing after its timeout", async () => {
             const id = newId();
-            const running = signal<unknown>();
+            const running = Promise.withResolvers<unknown>();
             const bookForever = async (tx: Tx) => {
                 for (;;) await book(tx, id);
             };

@@ -8,7 +8,7 @@ import { pgAdapter } from "ordered-outbox/pg";
 import { deliver, enqueuedBy, withRollback } from "ordered-outbox/testing";
 import type { ClientBase } from "pg";
 import { z } from "zod";
-import { migratedDatabase, newId, Paid, secrets, signal } from "./support.js";
+import { migratedDatabase, newId, Paid, secrets } from "./support.js";
 
 const { pool, drop } = await migratedDatabase();
 after(drop);
@@ -19,7 +19,7 @@ const paid = (headers = {}) => Paid.message(newId(), { cents: 1 }, { headers });
 
 /** Runs `handler` for an event of the trace `a`, unless another is given. */
 async function handle<T>(handler: (tx: ClientBase) => Promise<T>, traceparent = parent("a")): Promise<T> {
-    const result = signal<T>();
+    const result = Promise.withResolvers<T>();
     const inbox = new Inbox(adapter, { secrets }).on(Paid, async (_, tx) => result.resolve(await handler(tx)));
     await deliver(inbox, paid({ traceparent }), undefined, { rollbackCheck: false });
     return result.promise;

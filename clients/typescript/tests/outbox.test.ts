@@ -13,7 +13,7 @@ import {
 import { pgAdapter } from "ordered-outbox/pg";
 import { enqueuedBy, withRollback } from "ordered-outbox/testing";
 import { z } from "zod";
-import { migratedDatabase, newId, Paid, Scanned, signal } from "./support.js";
+import { migratedDatabase, newId, Paid, Scanned } from "./support.js";
 
 const { pool, drop } = await migratedDatabase();
 after(drop);
@@ -159,7 +159,7 @@ describe("enqueuedBy", () => {
         }));
 
     test("omits a concurrent test's messages", async () => {
-        const otherEnded = signal();
+        const otherEnded = Promise.withResolvers<void>();
         const mine = enqueuedBy(outbox, () => otherEnded.promise);
         await enqueuedBy(outbox, () => outbox.enqueueWithoutTransaction(paid()));
         otherEnded.resolve();

@@ -6,7 +6,7 @@ import { drizzleAdapter } from "ordered-outbox/drizzle";
 import { postgresAdapter } from "ordered-outbox/postgres";
 import postgres from "postgres";
 import postgres3 from "postgres3";
-import { migratedDatabase, newId, Paid, paidRequest, post, secrets, signal } from "./support.js";
+import { migratedDatabase, newId, Paid, paidRequest, post, secrets } from "./support.js";
 
 const { url, pool, drop } = await migratedDatabase();
 after(drop);
@@ -22,7 +22,7 @@ for (const [version, connect] of Object.entries(versions)) {
         test(`with ${version} ${use}, a handler's COMMIT does not end the next transaction`, async (t) => {
             const sql = connect(url, { max: 1, onnotice() {} });
             t.after(() => sql.end());
-            const [adapter, id, responded] = [adapterOf(sql), newId(), signal()];
+            const [adapter, id, responded] = [adapterOf(sql), newId(), Promise.withResolvers<void>()];
             let next: Promise<unknown> | undefined;
             const inbox = new Inbox(adapter, { secrets, onError() {} }).on(Paid, async (_, tx) => {
                 await adapter.query(tx, "COMMIT", []);

@@ -4,7 +4,7 @@ import { type Handler, Inbox, Outbox } from "ordered-outbox";
 import { pgAdapter } from "ordered-outbox/pg";
 import { deliver, withRollback } from "ordered-outbox/testing";
 import type { ClientBase } from "pg";
-import { migratedDatabase, newId, Paid, secrets, signal } from "./support.js";
+import { migratedDatabase, newId, Paid, secrets } from "./support.js";
 
 const { pool, drop } = await migratedDatabase();
 after(drop);
@@ -52,7 +52,7 @@ test("only warns beside another writer", async (t) => {
 
 test("only warns beside another delivery", async (t) => {
     const warn = t.mock.method(console, "warn", () => {});
-    const [started, otherEnded] = [signal(), signal()];
+    const [started, otherEnded] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
     const waiting = inboxWith(() => {
         started.resolve();
         return otherEnded.promise;

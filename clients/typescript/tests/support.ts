@@ -102,12 +102,3 @@ export function stopClock(t: TestContext): { ms: number } {
     t.mock.method(performance, "now", () => clock.ms);
     return clock;
 }
-
-/** A promise that the test resolves. */
-export function signal<T = void>(): { promise: Promise<T>; resolve: (value: T) => void } {
-    let resolve: (value: T) => void = () => {};
-    const promise = new Promise<T>((settle) => {
-        resolve = settle;
-    });
-    return { promise, resolve };
-}
