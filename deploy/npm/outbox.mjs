@@ -1,6 +1,5 @@
 #!/usr/bin/env node
 // Runs the program in this platform's package, which is an optional dependency of this one.
-import { spawn } from "node:child_process";
 import { accessSync, constants, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 
@@ -35,26 +34,12 @@ function findProgram() {
   return program;
 }
 
-/** @param {string} program @param {string[]} args */
-function runAsChild(program, args) {
-  // A second signal makes the program skip its graceful shutdown. In a process group of its own, it
-  // gets Ctrl-C only from here, and not from the terminal as well.
-  const child = spawn(program, args, { stdio: "inherit", detached: true });
-  for (const signal of /** @type {const} */ (["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"])) {
-    process.on(signal, () => child.kill(signal));
-  }
-  child.on("error", (error) => fail(`cannot start the program: ${error.message}. On Linux it needs glibc.`));
-  child.on("exit", (code, signal) => {
-    process.exitCode = code ?? 1;
-    if (signal) {
-      process.removeAllListeners(signal);
-      process.kill(process.pid, signal);
-    }
-  });
-}
-
 const program = findProgram();
-const args = process.argv.slice(2);
-// Node.js 22.15 and later can replace this process, which leaves nothing to forward.
-if (process.execve) process.execve(program, [program, ...args], process.env);
-else runAsChild(program, args);
+// npm only warns about `engines`.
+if (!process.execve) fail(`Node.js ${process.versions.node} is too old. Install Node.js 26 or later.`);
+// Replacing this process leaves no signal or exit status to forward.
+try {
+  process.execve(program, [program, ...process.argv.slice(2)], process.env);
+} catch (error) {
+  fail(`cannot start the program: ${/** @type {Error} */ (error).message}. On Linux it needs glibc.`);
+}
