@@ -146,7 +146,6 @@ function usage(problem) {
 }
 
 const [program = '', ...selected] = process.argv.slice(2)
-if (!('groupBy' in Map)) usage('sqs-consumer needs Node.js 22 or later.')
 if (!existsSync(program)) usage(`There is no program at "${program}".`)
 if (BASELINE && !existsSync(BASELINE)) usage(`BASELINE_PROGRAM: there is no program at "${BASELINE}".`)
 for (const part of selected) if (!Object.hasOwn(PARTS, part)) usage(`There is no part "${part}".`)
