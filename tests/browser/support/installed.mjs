@@ -13,6 +13,6 @@ const { CHROMIUM } = process.env
 export const chromiumPath = find(CHROMIUM ? [CHROMIUM] : ['chromium', 'chromium-browser', 'google-chrome'])
 export const proxyPath = find(['oauth2-proxy'])
 
-if (process.argv[1] === import.meta.filename) {
+if (import.meta.main) {
   process.exitCode = (process.argv[2] === 'chromium' ? chromiumPath : proxyPath) ? 0 : 1
 }
