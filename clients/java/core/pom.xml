@@ -11,6 +11,7 @@
     <description>Enqueue and handle the events of ordered-outbox with JDBC</description>
 
     <dependencies>
+        <!-- Stays at 3.1: a later one fails with the jackson-annotations that Spring Boot 3.5 selects. -->
         <dependency>
             <groupId>tools.jackson.core</groupId>
             <artifactId>jackson-databind</artifactId>

@@ -13,6 +13,19 @@
         <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Djava.util.logging.config.file=src/test/resources/logging.properties -Dliquibase.analytics.enabled=false</argLine>
     </properties>
 
+    <dependencyManagement>
+        <dependencies>
+            <!-- Newer than that of the artifacts, which ../versions tests. -->
+            <dependency>
+                <groupId>tools.jackson</groupId>
+                <artifactId>jackson-bom</artifactId>
+                <version>3.3.1</version>
+                <type>pom</type>
+                <scope>import</scope>
+            </dependency>
+        </dependencies>
+    </dependencyManagement>
+
     <dependencies>
         <dependency>
             <groupId>io.github.ordered-outbox</groupId>
