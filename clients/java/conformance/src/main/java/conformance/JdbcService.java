@@ -23,7 +23,7 @@ final class JdbcService extends Contract {
     private final DataSource pool = pool();
     private final Outbox outbox = new Outbox("messages");
 
-    public static void main(String[] arguments) throws IOException, SQLException {
+    static void main() throws IOException, SQLException {
         // Otherwise the body of a response waits for the delayed ACK of its headers.
         System.setProperty("sun.net.httpserver.nodelay", "true");
         new JdbcService().serve();
@@ -51,7 +51,7 @@ final class JdbcService extends Contract {
                 send(exchange, 500, error.toString());
             }
         });
-        server.setExecutor(Executors.newCachedThreadPool());
+        server.setExecutor(Executors.newVirtualThreadPerTaskExecutor());
         server.start();
     }
 

@@ -37,7 +37,7 @@ class SpringService extends Contract {
     @Autowired(required = false)
     private EntityManager entities;
 
-    public static void main(String[] arguments) {
+    static void main(String[] arguments) {
         var service = new SpringService();
         var application = new SpringApplication(Boot.class);
         ApplicationContextInitializer<GenericApplicationContext> beans = context -> {
@@ -58,7 +58,7 @@ class SpringService extends Contract {
     @Bean
     RouterFunction<ServerResponse> routes() {
         return RouterFunctions.route()
-                .GET("/health", request -> ServerResponse.ok().body(jdbc.queryForObject("SELECT 'ok'", String.class)))
+                .GET("/health", _ -> ServerResponse.ok().body(jdbc.queryForObject("SELECT 'ok'", String.class)))
                 .POST(
                         "/produce",
                         request -> ServerResponse.ok()
@@ -96,7 +96,7 @@ class SpringService extends Contract {
             return (mode.equals("allowed") ? outbox.withoutTransaction() : outbox).enqueueAll(messages);
         }
         if (mode.equals("ignoring")) {
-            swallow(() -> transactions.executeWithoutResult(status -> {
+            swallow(() -> transactions.executeWithoutResult(_ -> {
                 jdbc.update(INSERT_ORDER, order);
                 swallow(() -> outbox.enqueueAll(messages));
             }));

@@ -148,8 +148,9 @@ record Vector<T>(EventType<T> type, Function<String, T> value, Function<T, Strin
     }
 
     private static String members(Movement movement) {
-        return movement instanceof Refund refund
-                ? "refund " + refund.cents() + " " + refund.reason()
-                : "charge " + ((Charge) movement).cents();
+        return switch (movement) {
+            case Charge(long cents) -> "charge " + cents;
+            case Refund(long cents, String reason) -> "refund " + cents + " " + reason;
+        };
     }
 }

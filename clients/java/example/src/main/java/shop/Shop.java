@@ -9,7 +9,7 @@ import org.springframework.jdbc.core.JdbcTemplate;
 
 @SpringBootApplication
 class Shop {
-    public static void main(String[] arguments) {
+    static void main(String[] arguments) {
         SpringApplication.run(Shop.class, arguments);
     }
 

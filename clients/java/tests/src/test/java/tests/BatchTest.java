@@ -57,7 +57,7 @@ class BatchTest extends Fixture {
 
     @Test
     void aDeferralEndsTheBatch() throws Exception {
-        Inbox inbox = inbox((event, tx) -> {
+        Inbox inbox = inbox((_, _) -> {
             throw new DeferralException("not yet", Duration.ofSeconds(30));
         });
         assertThat(send("a1 b2", inbox)).containsExactly(409, null);
@@ -65,7 +65,7 @@ class BatchTest extends Fixture {
 
     @Test
     void aSwallowedErrorFailsItsOwnMessage() throws Exception {
-        assertThat(send("a1 a2", inbox((event, tx) -> catchThrowable(() -> value(tx, "SELECT 1/0")))))
+        assertThat(send("a1 a2", inbox((_, tx) -> catchThrowable(() -> value(tx, "SELECT 1/0")))))
                 .containsExactly(500, null);
     }
 
@@ -86,7 +86,7 @@ class BatchTest extends Fixture {
 
     @Test
     void noMessageStartsAfterHalfOfTheTimeout() throws Exception {
-        Handler slow = Handler.of(PAID, (event, tx) -> {
+        Handler slow = Handler.of(PAID, (event, _) -> {
             batch.seen.add(event.payload().cents());
             Thread.sleep(130);
         });
@@ -98,7 +98,7 @@ class BatchTest extends Fixture {
     @Test
     void aLongReasonIsCutBetweenCharacters() throws Exception {
         String emoji = Character.toString(0x1F600);
-        send("a1", inbox((event, tx) -> {
+        send("a1", inbox((_, _) -> {
             throw new PermanentFailureException("x" + emoji.repeat(3000));
         }));
         assertThat(batch.result(0).get("body").asString()).isEqualTo("x" + emoji.repeat(1999));

@@ -57,7 +57,7 @@ class BinaryTest extends Fixture {
 
     private <T> T received(EventType<T> type, Message<?> message) throws Exception {
         var payload = new AtomicReference<T>();
-        Handler handler = Handler.of(type, (event, connection) -> payload.set(event.payload()));
+        Handler handler = Handler.of(type, (event, _) -> payload.set(event.payload()));
         deliver(tx, builder().handler(handler).build(), message);
         return payload.get();
     }

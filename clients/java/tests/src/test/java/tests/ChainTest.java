@@ -43,7 +43,7 @@ class ChainTest extends Fixture {
     void onlyASpanOfTheSameTraceIsTheParent(String traceDigit, String parentDigit) throws IOException {
         var span = SpanContext.create(
                 traceDigit.repeat(32), "2".repeat(16), TraceFlags.getSampled(), TraceState.getDefault());
-        handle((event, tx) -> {
+        handle((_, tx) -> {
             Scope scope = Span.wrap(span).makeCurrent();
             try (scope) {
                 outbox.enqueue(tx, paid);
@@ -54,13 +54,13 @@ class ChainTest extends Fixture {
 
     @Test
     void theCallersTraceparentWins() throws IOException {
-        handle((event, tx) -> outbox.enqueue(tx, paid.withHeader("traceparent", "mine")));
+        handle((_, tx) -> outbox.enqueue(tx, paid.withHeader("traceparent", "mine")));
         assertWrittenWith("mine");
     }
 
     @Test
     void theTraceFollowsTxIntoAThread() throws IOException {
-        handle((event, tx) -> {
+        handle((_, tx) -> {
             var task = new FutureTask<>(() -> outbox.enqueue(tx, paid));
             new Thread(task).start();
             task.get();
@@ -70,7 +70,7 @@ class ChainTest extends Fixture {
 
     @Test
     void theTraceEndsWithItsRequest() throws IOException, SQLException {
-        handle((event, tx) -> {});
+        handle((_, _) -> {});
         try (Connection tx = begin()) {
             outbox.enqueue(tx, paid);
             tx.commit();
@@ -80,7 +80,7 @@ class ChainTest extends Fixture {
 
     @Test
     void neitherTraceNorCauseIsCompared() throws Exception {
-        var inbox = inbox((event, tx) -> outbox.enqueue(tx, paid));
+        var inbox = inbox((_, tx) -> outbox.enqueue(tx, paid));
         try (Connection tx = begin()) {
             assertEnqueues(tx, outbox, () -> deliver(tx, inbox, paid.withHeader("traceparent", INCOMING)), paid);
             assertThat(value(tx, "SELECT headers ?& '{traceparent,outbox-cause}' FROM outbox WHERE created_at = now()"))

@@ -40,7 +40,7 @@ abstract class Fixture {
     Request request(String payload, String headers) {
         return Database.JDBC.queryForObject(
                 "SELECT * FROM inbox.outbox_test_request('account', ?, 'Paid', ?::jsonb, ?::jsonb, ?)",
-                (row, index) -> new Request(
+                (row, _) -> new Request(
                         row.getString("body"),
                         JsonMapper.shared()
                                 .readValue(row.getString("headers"), new TypeReference<Map<String, String>>() {})),

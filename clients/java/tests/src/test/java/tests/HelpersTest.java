@@ -113,7 +113,7 @@ class HelpersTest extends Fixture {
     @Test
     void anUnorderedDeliveryHasItsSuffix() throws Exception {
         var events = new ArrayList<Event<Paid>>();
-        deliver(tx, inbox((event, connection) -> events.add(event)), paid.unordered());
+        deliver(tx, inbox((event, _) -> events.add(event)), paid.unordered());
         assertThat(events).hasSize(2).allSatisfy(event -> {
             assertThat(event.aggregateId()).matches(account + "#\\d+");
             assertThat(event.enqueuedAggregateId()).isEqualTo(account);
@@ -130,7 +130,7 @@ class HelpersTest extends Fixture {
 
     @Test
     void aMessageThroughThePoolIsFound() {
-        Inbox inbox = inbox((event, connection) -> {
+        Inbox inbox = inbox((_, _) -> {
             try (var other = Database.POOL.getConnection()) {
                 outbox.withoutTransaction().enqueue(other, paid);
             }
@@ -145,7 +145,7 @@ class HelpersTest extends Fixture {
         try {
             var jdbc = new JdbcTemplate(reports);
             jdbc.execute("CREATE TABLE totals (cents bigint)");
-            Inbox inbox = inbox((event, connection) -> jdbc.execute("INSERT INTO totals VALUES (5)"));
+            Inbox inbox = inbox((_, _) -> jdbc.execute("INSERT INTO totals VALUES (5)"));
             var options = new TestOptions().otherDatabases(List.of(reports));
             assertThatThrownBy(() -> deliver(tx, inbox, paid, options)).hasMessageContaining("_reports.public.totals");
         } finally {
@@ -155,7 +155,7 @@ class HelpersTest extends Fixture {
 
     @Test
     void theRollbackCheckLeavesNoLock() throws Exception {
-        deliver(tx, inbox((event, connection) -> {}), paid);
+        deliver(tx, inbox((_, _) -> {}), paid);
         assertThat(value(
                         tx,
                         "SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND relation = 'ledger'::regclass"))

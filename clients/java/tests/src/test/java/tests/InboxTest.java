@@ -30,7 +30,7 @@ class InboxTest extends Fixture {
         String trace = "00-" + "1".repeat(32) + "-" + "2".repeat(16) + "-01";
         var seen = new AtomicReference<Event<Paid>>();
         request("{\"cents\": 5}", "{\"tenant\": \"eu\", \"traceparent\": \"" + trace + "\"}")
-                .sendTo(inbox((event, tx) -> seen.set(event)));
+                .sendTo(inbox((event, _) -> seen.set(event)));
         assertThat(seen.get())
                 .extracting(Event::source, Event::type, Event::aggregateType, Event::aggregateId, Event::headers)
                 .containsExactly("test", "Paid", "account", account, Map.of("tenant", "eu"));
@@ -82,7 +82,7 @@ class InboxTest extends Fixture {
     @Test
     void theConnectionEndsWithTheCall() throws IOException {
         var leaked = new AtomicReference<Connection>();
-        request().sendTo(inbox((event, tx) -> leaked.set(tx)));
+        request().sendTo(inbox((_, tx) -> leaked.set(tx)));
         assertThatThrownBy(() -> value(leaked.get(), "SELECT 1")).isInstanceOf(NoTransactionException.class);
     }
 
@@ -116,7 +116,7 @@ class InboxTest extends Fixture {
 
     @Test
     void aWrappedDeferralRoundsUp() throws IOException {
-        Response response = request().sendTo(inbox((event, tx) -> {
+        Response response = request().sendTo(inbox((_, _) -> {
             throw new CompletionException(new DeferralException("later", Duration.ofMillis(1500)));
         }));
         assertThat(response.headers()).containsEntry("Retry-After", "2");
@@ -163,7 +163,7 @@ class InboxTest extends Fixture {
                 .sendTo(Inbox.builder(slowPool)
                         .secrets(SECRET)
                         .timeout(Duration.ofSeconds(1))
-                        .handler(Handler.of(PAID, (event, tx) -> value(tx, "SELECT pg_sleep(30)")))
+                        .handler(Handler.of(PAID, (_, tx) -> value(tx, "SELECT pg_sleep(30)")))
                         .build());
     }
 

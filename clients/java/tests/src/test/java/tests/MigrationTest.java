@@ -95,7 +95,7 @@ class MigrationTest extends Fixture {
         var scanned = SCANNED.message(account, new byte[1]);
         var inbox = Inbox.builder(database)
                 .secrets(SECRET)
-                .handler(Handler.of(PAID, (event, tx) -> outbox.enqueueAll(tx, List.of(paid, scanned))))
+                .handler(Handler.of(PAID, (_, tx) -> outbox.enqueueAll(tx, List.of(paid, scanned))))
                 .build();
         try (var tx = database.getConnection()) {
             tx.setAutoCommit(false);

@@ -39,7 +39,7 @@ class PayloadTest extends Fixture {
 
     private <T> Response send(EventType<T> type, Request request) throws IOException {
         return request.sendTo(builder()
-                .handler(Handler.of(type, (event, tx) -> seen.add(event.payload())))
+                .handler(Handler.of(type, (event, _) -> seen.add(event.payload())))
                 .build());
     }
 

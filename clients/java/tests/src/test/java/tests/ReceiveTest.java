@@ -23,7 +23,7 @@ class ReceiveTest extends Fixture {
     @Test
     void onlyAnEventWithoutAHandlerIsSkipped() throws Exception {
         Inbox handling = builder()
-                .handler(Handler.of(PAID, (event, tx) -> {}))
+                .handler(Handler.of(PAID, (_, _) -> {}))
                 .handler(Handler.ignoring("Viewed"))
                 .build();
         for (String type : new String[] {"Paid", "Viewed", "Disputed"}) {

@@ -62,7 +62,7 @@ abstract class SpringContract extends Fixture {
     }
 
     void afterBooking(OutboxTesting.Action action) {
-        Application.FUNCTION.set((event, tx) -> {
+        Application.FUNCTION.set((event, _) -> {
             book(event.payload().cents());
             action.run();
         });
@@ -155,13 +155,13 @@ abstract class SpringContract extends Fixture {
     void everyMessageHasItsOwnTransaction() throws Exception {
         postBatch(
                 "a1 a2 b3",
-                (event, tx) -> service.run(() -> outbox.enqueue(PAID.message(event.aggregateId(), event.payload()))));
+                (event, _) -> service.run(() -> outbox.enqueue(PAID.message(event.aggregateId(), event.payload()))));
         assertThat(batch.written("created_at")).hasSize(3).doesNotHaveDuplicates();
     }
 
     @Test
     void aRollbackOnlyMarkFailsItsOwnMessage() throws Exception {
-        var statuses = postBatch("a1 a2 a3 b4", (event, tx) -> {
+        var statuses = postBatch("a1 a2 a3 b4", (event, _) -> {
             if (event.payload().cents() == 2) {
                 swallowFailureOfService();
             }
@@ -171,7 +171,7 @@ abstract class SpringContract extends Fixture {
 
     @Test
     void aCallbackKeepsItsCauseAndTrace() throws Exception {
-        postBatch("a1 a2 a3", (event, tx) -> {
+        postBatch("a1 a2 a3", (event, _) -> {
             batch.seen.add(event.id());
             if (event.payload().cents() == 2) {
                 registerSynchronization(new TransactionSynchronization() {
@@ -194,7 +194,7 @@ abstract class SpringContract extends Fixture {
     void aFailedCallbackSkipsNoOtherMessages() throws Exception {
         var statuses = postBatch(
                 "a1 a2",
-                (event, tx) -> registerSynchronization(new TransactionSynchronization() {
+                (event, _) -> registerSynchronization(new TransactionSynchronization() {
                     @Override
                     public void afterCommit() {
                         batch.seen.add(event.payload().cents());
@@ -238,7 +238,7 @@ abstract class SpringContract extends Fixture {
 
     @Test
     void anotherDatabasesTransactionIsRefused() {
-        new TransactionTemplate(new JdbcTransactionManager(Database.POOL)).executeWithoutResult(status -> {
+        new TransactionTemplate(new JdbcTransactionManager(Database.POOL)).executeWithoutResult(_ -> {
             // This binds a connection of the outbox's pool to the thread.
             jdbc.execute("SELECT 1");
             assertThatThrownBy(() -> outbox.enqueue(paid)).isInstanceOf(NoTransactionException.class);
@@ -334,7 +334,7 @@ abstract class SpringContract extends Fixture {
     @Test
     void aSecondOpenTransactionIsRefused() throws Exception {
         var other = new TransactionTemplate(new JdbcTransactionManager(Database.POOL));
-        assertThatThrownBy(() -> service.run(() -> other.execute(status -> outbox.enqueue(paid))))
+        assertThatThrownBy(() -> service.run(() -> other.execute(_ -> outbox.enqueue(paid))))
                 .isInstanceOf(NoTransactionException.class)
                 .hasMessageContaining("transaction of another DataSource");
         assertThat(Database.written("id", account)).isEmpty();
@@ -344,7 +344,7 @@ abstract class SpringContract extends Fixture {
     void aSecondOpenTransactionCanBeReadOnlyOrAccepted() throws Exception {
         var other = new TransactionTemplate(new JdbcTransactionManager(Database.POOL));
         var accepting = outbox.withoutTransaction();
-        service.run(() -> other.execute(status -> accepting.enqueue(paid)));
+        service.run(() -> other.execute(_ -> accepting.enqueue(paid)));
         other.setReadOnly(true);
         var reading = other.getTransactionManager().getTransaction(other);
         try {
@@ -358,7 +358,7 @@ abstract class SpringContract extends Fixture {
     @Test
     @Transactional
     void theTesterFindsAWriteOutside() {
-        Application.FUNCTION.set((event, tx) -> service.runSeparately(() -> book(5)));
+        Application.FUNCTION.set((_, _) -> service.runSeparately(() -> book(5)));
         assertThatThrownBy(() -> tester.deliver(paid))
                 .isInstanceOf(AssertionError.class)
                 .hasMessageContainingAll("public.ledger", "outside its transaction");
@@ -366,7 +366,7 @@ abstract class SpringContract extends Fixture {
 
     @Test
     void theTesterCanAllowAWriteOutside() throws Exception {
-        Application.FUNCTION.set((event, tx) -> service.runSeparately(() -> book(5)));
+        Application.FUNCTION.set((_, _) -> service.runSeparately(() -> book(5)));
         tester.rollbackCheck(false).deliver(paid);
         assertThat(Database.ledger(account)).containsExactly(5L);
     }

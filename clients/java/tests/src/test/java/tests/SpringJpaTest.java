@@ -64,7 +64,7 @@ class SpringJpaTest extends SpringContract {
     @Test
     void aFailedFlushFailsItsOwnMessage() throws Exception {
         // The second entry violates the primary key.
-        var statuses = postBatch("a1 a2 a3 b4", (event, tx) -> entities.persist(new Entry(event.aggregateId(), 5)));
+        var statuses = postBatch("a1 a2 a3 b4", (event, _) -> entities.persist(new Entry(event.aggregateId(), 5)));
         assertThat(statuses).containsExactly(204, 500, null, null);
         assertThat(Database.ledger(batch.account("a"))).containsExactly(5L);
         assertThat(Database.ledger(batch.account("b"))).isEmpty();
@@ -73,7 +73,7 @@ class SpringJpaTest extends SpringContract {
     @Test
     void eachMessageLoadsItsEntitiesAgain() throws Exception {
         service.run(() -> book(9));
-        postBatch("a1 a2 b3", (event, tx) -> {
+        postBatch("a1 a2 b3", (event, _) -> {
             jdbc.update(
                     "UPDATE ledger SET cents = ? WHERE account = ?",
                     event.payload().cents(),
@@ -86,7 +86,7 @@ class SpringJpaTest extends SpringContract {
     @Test
     void eachMessageTakesItsConnectionFromThePool() throws Exception {
         // The pool wraps a connection anew whenever it lends it.
-        postBatch("a1 a2 b3", (event, tx) -> batch.seen.add(DataSourceUtils.getConnection(jdbc.getDataSource())));
+        postBatch("a1 a2 b3", (_, _) -> batch.seen.add(DataSourceUtils.getConnection(jdbc.getDataSource())));
         assertThat(batch.seen).hasSize(3).doesNotHaveDuplicates();
     }
 
@@ -94,7 +94,7 @@ class SpringJpaTest extends SpringContract {
     void aBatchLeavesTheConnectionOfAnOuterTransaction() throws Exception {
         service.run(() -> {
             jdbc.update("INSERT INTO ledger VALUES (?, 9)", account);
-            assertThat(postBatch("a1 a2", (event, tx) -> {})).containsExactly(204, 204);
+            assertThat(postBatch("a1 a2", (_, _) -> {})).containsExactly(204, 204);
         });
         assertThat(Database.ledger(account)).containsExactly(9L);
     }
@@ -102,7 +102,7 @@ class SpringJpaTest extends SpringContract {
     @Test
     void aSingleMessageKeepsTheViewsChanges() throws Exception {
         service.run(() -> book(9));
-        Application.FUNCTION.set((event, tx) -> {});
+        Application.FUNCTION.set((_, _) -> {});
         var view = context.getBean(OpenEntityManagerInViewInterceptor.class);
         var web = new ServletWebRequest(new MockHttpServletRequest());
         view.preHandle(web);
@@ -132,7 +132,7 @@ class SpringJpaTest extends SpringContract {
     /** Runs the action and then the inbox under open-session-in-view. Each handler notes its session's tenant. */
     private List<Integer> postToOwnController(OutboxTesting.Action action) throws Exception {
         var pool = context.getBean(HikariDataSource.class).getHikariPoolMXBean();
-        Application.FUNCTION.set((event, tx) -> {
+        Application.FUNCTION.set((_, tx) -> {
             batch.seen.add(value(tx, "SELECT current_setting('app.tenant', true)"));
             // Like a hook that resets the session. HikariCP would lend this connection again, with its tenant.
             pool.softEvictConnections();
@@ -153,7 +153,7 @@ class SpringJpaTest extends SpringContract {
 
     @Test
     void aBatchKeepsItsOptimisticLocks() throws Exception {
-        postBatch("a1 a2 a3", (event, tx) -> {
+        postBatch("a1 a2 a3", (event, _) -> {
             jdbc.update("INSERT INTO versioned VALUES (?, 0) ON CONFLICT DO NOTHING", event.aggregateId());
             batch.seen.add(entities.find(Versioned.class, event.aggregateId(), LockModeType.OPTIMISTIC_FORCE_INCREMENT)
                     .version);
@@ -175,7 +175,7 @@ class SpringJpaTest extends SpringContract {
     void theTestsEntitiesSeeOneDelivery() throws Exception {
         var entry = new Entry(account, 1);
         entities.persist(entry);
-        Application.FUNCTION.set((event, tx) -> {
+        Application.FUNCTION.set((event, _) -> {
             Entry found = entities.find(Entry.class, account);
             found.setCents(found.getCents() + event.payload().cents());
         });

@@ -80,7 +80,7 @@ class StartupTest extends Fixture {
         withTwoDatabases
                 .withPropertyValues("ordered-outbox.transaction-manager=shop")
                 .run(context -> new TransactionTemplate(context.getBean("shop", PlatformTransactionManager.class))
-                        .execute(status -> context.getBean(OutboxTemplate.class).enqueue(paid)));
+                        .execute(_ -> context.getBean(OutboxTemplate.class).enqueue(paid)));
         assertThat(Database.written("id", account)).hasSize(1);
     }
 

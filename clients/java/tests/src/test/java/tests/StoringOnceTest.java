@@ -55,7 +55,7 @@ class StoringOnceTest extends Fixture {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void onlyTheEffectCountsAsEnqueued(boolean isOrdered) throws Exception {
-        Inbox inbox = inboxIn("public", (event, tx) -> outbox.enqueue(tx, effect));
+        Inbox inbox = inboxIn("public", (_, tx) -> outbox.enqueue(tx, effect));
         try (Connection tx = transaction()) {
             assertEnqueues(tx, outbox, () -> deliver(tx, inbox, isOrdered ? paid : paid.unordered()), effect);
         }
@@ -63,7 +63,7 @@ class StoringOnceTest extends Fixture {
 
     @Test
     void theRollbackCheckFindsAMessageOutsideTheTransaction() throws Exception {
-        Inbox inbox = inboxIn("public", (event, tx) -> {
+        Inbox inbox = inboxIn("public", (_, _) -> {
             try (Connection other = transaction()) {
                 outbox.enqueue(other, effect);
                 other.commit();

@@ -13,8 +13,8 @@ sealed interface Body {
     }
 
     default String requireText() {
-        if (this instanceof Text body) {
-            return body.text();
+        if (this instanceof Text(String text)) {
+            return text;
         }
         throw mismatch("the body is binary: define the event with EventType.binary");
     }

@@ -43,7 +43,7 @@ final class Delivery implements TransactionRunner.Work {
         String query = "SELECT " + schema.identifier() + ".outbox_apply(?)::text, pg_current_xact_id()::text";
         try {
             String[] row =
-                    Sql.rows(connection, query, envelope.idempotencyKey()).get(0);
+                    Sql.rows(connection, query, envelope.idempotencyKey()).getFirst();
             transactionId = row[1];
             return Boolean.parseBoolean(row[0]);
         } catch (SQLException error) {

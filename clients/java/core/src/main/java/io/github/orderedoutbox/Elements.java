@@ -85,7 +85,7 @@ record Elements(JsonMapper mapper, Comparison comparison) {
     private Optional<String> ofUnordered(List<?> sent, List<?> read) {
         var copies = new HashMap<String, LinkedList<Object>>();
         read.forEach(copy ->
-                copies.computeIfAbsent(json(copy), key -> new LinkedList<>()).add(copy));
+                copies.computeIfAbsent(json(copy), _ -> new LinkedList<>()).add(copy));
         var unpaired = new ArrayList<Object>();
         for (Object item : sent) {
             LinkedList<Object> alike = copies.getOrDefault(json(item), new LinkedList<>());
@@ -98,7 +98,7 @@ record Elements(JsonMapper mapper, Comparison comparison) {
         }
         var rest = new LinkedList<Object>();
         copies.values().forEach(rest::addAll);
-        return search(unpaired, rest, read.isEmpty() ? null : read.get(0));
+        return search(unpaired, rest, read.isEmpty() ? null : read.getFirst());
     }
 
     /**
@@ -132,7 +132,7 @@ record Elements(JsonMapper mapper, Comparison comparison) {
         var text = new StringBuilder();
         try {
             mapper.writeValue(new BoundedWriter(text), item);
-        } catch (JacksonException incomplete) {
+        } catch (JacksonException _) {
             // What was written so far still tells most elements apart.
         }
         return text.toString();

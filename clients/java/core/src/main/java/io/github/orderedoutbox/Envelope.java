@@ -68,7 +68,7 @@ record Envelope(String idempotencyKey, Event<Body> event) {
             boolean isNull = data.strip().equals("null");
             boolean isTombstone = isNull && headers(attributes).containsKey(Body.Tombstone.HEADER);
             return of(attributes, isTombstone ? new Body.Tombstone() : new Body.Text(data));
-        } catch (JacksonException | DateTimeException | IllegalArgumentException error) {
+        } catch (JacksonException | DateTimeException | IllegalArgumentException _) {
             throw malformed();
         }
     }

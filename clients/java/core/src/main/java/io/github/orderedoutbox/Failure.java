@@ -33,8 +33,8 @@ final class Failure {
 
     /** Returns {@code Type: message}, and the root cause if the message does not repeat it. */
     String describe() {
-        String text = describe(chain.get(0));
-        Throwable root = chain.get(chain.size() - 1);
+        String text = describe(chain.getFirst());
+        Throwable root = chain.getLast();
         boolean isRepeated = chain.size() == 1 || text.contains(String.valueOf(root.getMessage()));
         return isRepeated ? text : text + "; caused by " + describe(root);
     }

@@ -46,7 +46,7 @@ public final class Handler {
      * fails, and blocks its aggregate.
      */
     public static Handler ignoring(String eventType) {
-        return new Handler(new Route(Objects.requireNonNull(eventType, "eventType"), null), (event, tx) -> {});
+        return new Handler(new Route(Objects.requireNonNull(eventType, "eventType"), null), (_, _) -> {});
     }
 
     Route route() {

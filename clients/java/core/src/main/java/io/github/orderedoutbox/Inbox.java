@@ -76,7 +76,7 @@ public final class Inbox {
     private Response apply(String body, boolean allowsSeveral) {
         try {
             List<Response> results = new Batch(deliveries(body), timeout).run(transactions, allowsSeveral);
-            return Envelope.isBatch(body) ? Response.ofBatch(results) : results.get(0);
+            return Envelope.isBatch(body) ? Response.ofBatch(results) : results.getFirst();
         } catch (BadRequestException error) {
             return Response.failure(error.status(), error.getMessage());
         }
@@ -143,7 +143,7 @@ public final class Inbox {
 
     Delivery accept(String body, UnaryOperator<String> header) {
         secrets.verify(body, header);
-        return deliveries(body).get(0);
+        return deliveries(body).getFirst();
     }
 
     private List<Delivery> deliveries(String body) {

@@ -70,7 +70,7 @@ final class Losses {
         try {
             Object typed = fields.mapper().convertValue(read, RoundTrip.typeOf(sent));
             return typed == null || sent.equals(typed) ? NONE : inBean(sent, typed);
-        } catch (JacksonException | IllegalArgumentException writeOnly) {
+        } catch (JacksonException | IllegalArgumentException _) {
             return read.isEmpty() ? inBean(sent, read) : NONE;
         }
     }
@@ -108,7 +108,7 @@ final class Losses {
 
     /** Asks the JSON that was really written, and the real decoder. */
     private boolean confirm(Object bean, Place place) {
-        return isLost.computeIfAbsent(place, unknown -> {
+        return isLost.computeIfAbsent(place, _ -> {
             PayloadFields.Members written = fields.members(place.sentType());
             return written.isEmpty()
                     ? json.hasAtMost(bean, written.hasTypeTag() ? 1 : 0)

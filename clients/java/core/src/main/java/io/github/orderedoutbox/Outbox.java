@@ -50,7 +50,7 @@ public final class Outbox {
      * @throws OutdatedSchemaException if the schema needs a migration
      */
     public long enqueue(Connection tx, Message<?> message) throws SQLException {
-        return enqueueAll(tx, List.of(message)).get(0);
+        return enqueueAll(tx, List.of(message)).getFirst();
     }
 
     /** Like {@link #enqueue}, for many messages in one statement. Returns their ids in the same order. */
@@ -63,7 +63,7 @@ public final class Outbox {
                 messages.stream().map(message -> Row.toEnqueue(message, tx)).toList();
         schema.require(tx);
         try {
-            return rows.size() == 1 ? List.of(insertOne(tx, rows.get(0))) : insertMany(tx, rows);
+            return rows.size() == 1 ? List.of(insertOne(tx, rows.getFirst())) : insertMany(tx, rows);
         } catch (SQLException error) {
             throwIfTyped(error);
             throw error;

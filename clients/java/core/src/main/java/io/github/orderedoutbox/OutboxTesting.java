@@ -66,7 +66,7 @@ public final class OutboxTesting {
         String schema = outbox.schema().identifier();
         boolean hasTransaction = !connection.getAutoCommit();
         String[] start = Sql.rows(connection, "SELECT coalesce(max(id), 0), now()::text FROM " + schema + ".outbox")
-                .get(0);
+                .getFirst();
         long lastId = Long.parseLong(start[0]);
         Action flushed = () -> {
             action.run();
@@ -168,7 +168,7 @@ public final class OutboxTesting {
                         row.payload(),
                         row.headers(),
                         inbox.secrets().first())
-                .get(0);
+                .getFirst();
         JsonNode headers = JsonMapper.shared().readTree(request[1]);
         return () -> {
             Delivery delivery =
@@ -180,8 +180,7 @@ public final class OutboxTesting {
     /** Returns the savepoint, which is still open. */
     private static Savepoint applyInSavepoint(Connection tx, Delivery delivery, Action flush) throws Exception {
         Savepoint savepoint = tx.setSavepoint();
-        Tracing.Scope trace = delivery.enterTrace();
-        try (trace) {
+        try (var _ = delivery.enterTrace()) {
             delivery.apply(tx);
             flush.run();
             delivery.verify(tx);

@@ -48,10 +48,10 @@ final class PayloadFields {
     }
 
     Members members(Class<?> type) {
-        return members.computeIfAbsent(type, unknown -> {
+        return members.computeIfAbsent(type, _ -> {
             try {
                 return findMembers(type);
-            } catch (JacksonException | IllegalArgumentException | IllegalStateException conflict) {
+            } catch (JacksonException | IllegalArgumentException | IllegalStateException _) {
                 // Such a class works only with a custom serializer.
                 return new Members(false, false, Map.of(), Set.of());
             }

@@ -103,7 +103,7 @@ final class RoundTrip {
     private Optional<String> ofNumbers(Object sent, Object read) {
         try {
             return sameIf(new BigDecimal(sent.toString()).compareTo(new BigDecimal(read.toString())) == 0);
-        } catch (NumberFormatException noDecimal) {
+        } catch (NumberFormatException _) {
             return sameIf(sent.toString().equals(read.toString()));
         }
     }
@@ -126,10 +126,10 @@ final class RoundTrip {
                 return SAME;
             }
             return typed != null && typed.getClass() == type ? ofUnequal(sent, typed) : HERE;
-        } catch (InvalidTypeIdException untagged) {
+        } catch (InvalidTypeIdException _) {
             // Jackson writes a subtype's tag only where its type is declared.
             return HERE;
-        } catch (JacksonException | IllegalArgumentException writeOnly) {
+        } catch (JacksonException | IllegalArgumentException _) {
             return sameIf(
                     !Map.of().equals(read) || fields.of(type).orElse(List.of()).isEmpty());
         }
@@ -139,7 +139,7 @@ final class RoundTrip {
     private boolean isSameJson(Object sent, Object read) {
         try {
             return mapper.writeValueAsString(sent).equals(mapper.writeValueAsString(read));
-        } catch (JacksonException unknown) {
+        } catch (JacksonException _) {
             return true;
         }
     }
@@ -153,16 +153,14 @@ final class RoundTrip {
     }
 
     private static Object withoutZone(Object value) {
-        if (value instanceof OffsetDateTime time) {
-            return time.toInstant();
-        } else if (value instanceof ZonedDateTime time) {
-            return time.toInstant();
-        } else if (value instanceof Calendar time) {
-            return time.toInstant();
-        } else if (value instanceof Timestamp time) {
-            return time.toInstant();
-        }
-        return value instanceof Date time ? Instant.ofEpochMilli(time.getTime()) : value;
+        return switch (value) {
+            case OffsetDateTime time -> time.toInstant();
+            case ZonedDateTime time -> time.toInstant();
+            case Calendar time -> time.toInstant();
+            case Timestamp time -> time.toInstant();
+            case Date time -> Instant.ofEpochMilli(time.getTime());
+            case null, default -> value;
+        };
     }
 
     private static boolean isPlainJson(Object value) {

@@ -40,7 +40,7 @@ record Row(
     /** For the test helpers, which also check the converters of a binary body. */
     static <T> Row toTest(Message<T> message) {
         requireExact(message);
-        return of(message, (headers, content) -> headers);
+        return of(message, (headers, _) -> headers);
     }
 
     /** With the trace context. */

@@ -66,8 +66,8 @@ final class Schema {
             throw new OutdatedSchemaException(
                     "nothing is installed in the schema " + identifier() + ": check the name, and " + remedy);
         }
-        hasOutbox = rows.get(0)[1].equals("outbox");
-        knownVersion = Integer.parseInt(rows.get(0)[0]);
+        hasOutbox = rows.getFirst()[1].equals("outbox");
+        knownVersion = Integer.parseInt(rows.getFirst()[0]);
         if (knownVersion < REQUIRED_VERSION) {
             throw new OutdatedSchemaException("the schema " + identifier() + " is older than version "
                     + REQUIRED_VERSION + ", which this package needs: " + remedy());

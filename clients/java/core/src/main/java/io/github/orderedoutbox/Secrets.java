@@ -20,7 +20,7 @@ final class Secrets {
                     "the inbox has no secret: set its secrets to those of the dispatcher's --webhook-secret-file");
         }
         verifiers = secrets.stream().map(Secrets::verifier).toList();
-        first = secrets.get(0).strip();
+        first = secrets.getFirst().strip();
     }
 
     private static Webhook verifier(String secret) {
@@ -32,7 +32,7 @@ final class Secrets {
         }
         try {
             return new Webhook(secret.strip());
-        } catch (EmptyWebhookSecretException | IllegalArgumentException error) {
+        } catch (EmptyWebhookSecretException | IllegalArgumentException _) {
             throw malformed;
         }
     }
@@ -64,7 +64,7 @@ final class Secrets {
         try {
             verifier.verify(body, headers);
             return true;
-        } catch (WebhookVerificationException mismatch) {
+        } catch (WebhookVerificationException _) {
             return false;
         }
     }

@@ -65,6 +65,6 @@ final class Sql {
     }
 
     static String value(Connection connection, String query, Object... parameters) throws SQLException {
-        return rows(connection, query, parameters).get(0)[0];
+        return rows(connection, query, parameters).getFirst()[0];
     }
 }

@@ -85,7 +85,7 @@ final class Tracing {
         try {
             Class.forName("io.opentelemetry.api.trace.Span", false, Tracing.class.getClassLoader());
             return true;
-        } catch (ClassNotFoundException absent) {
+        } catch (ClassNotFoundException _) {
             return false;
         }
     }

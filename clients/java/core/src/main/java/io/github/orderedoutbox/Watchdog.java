@@ -43,11 +43,10 @@ final class Watchdog {
     }
 
     private static ScheduledThreadPoolExecutor timer() {
-        var timer = new ScheduledThreadPoolExecutor(1, task -> {
-            var thread = new Thread(task, "ordered-outbox-timeout");
-            thread.setDaemon(true);
-            return thread;
-        });
+        // Not a virtual thread, which would wait behind handlers that occupy every carrier.
+        var threads =
+                Thread.ofPlatform().name("ordered-outbox-timeout").daemon().factory();
+        var timer = new ScheduledThreadPoolExecutor(1, threads);
         timer.setRemoveOnCancelPolicy(true);
         timer.setKeepAliveTime(1, TimeUnit.MINUTES);
         timer.allowCoreThreadTimeOut(true);

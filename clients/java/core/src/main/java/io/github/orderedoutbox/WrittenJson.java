@@ -40,7 +40,7 @@ record WrittenJson(Object payload, JsonMapper mapper, Function<String, ?> decode
         try {
             return !mapper.writeValueAsString(decoder.apply(document.toString()))
                     .contains(MARKER);
-        } catch (RuntimeException rejected) {
+        } catch (RuntimeException _) {
             return false;
         }
     }

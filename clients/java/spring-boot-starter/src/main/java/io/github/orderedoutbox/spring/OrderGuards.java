@@ -32,7 +32,7 @@ final class OrderGuards {
         List<Long> ids = contested.isPresent()
                 ? enqueueOrGiveUp(tx, outbox, messages, contested.get())
                 : outbox.enqueueAll(tx, messages);
-        locked.get().computeIfAbsent(transaction, key -> new HashSet<>()).addAll(aggregates);
+        locked.get().computeIfAbsent(transaction, _ -> new HashSet<>()).addAll(aggregates);
         return ids;
     }
 

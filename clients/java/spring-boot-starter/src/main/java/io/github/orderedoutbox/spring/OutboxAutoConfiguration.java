@@ -102,7 +102,7 @@ public final class OutboxAutoConfiguration {
         private static ServerResponse send(Response response) {
             return ServerResponse.status(response.status())
                     .headers(headers -> headers.setAll(response.headers()))
-                    .build((request, servlet) -> {
+                    .build((_, servlet) -> {
                         servlet.getOutputStream().write(response.body().getBytes(StandardCharsets.UTF_8));
                         return null;
                     });

@@ -40,7 +40,7 @@ public final class OutboxTemplate {
      * @throws IllegalStateException if a transaction that this thread has suspended has locked the aggregate
      */
     public long enqueue(Message<?> message) {
-        return enqueueAll(List.of(message)).get(0);
+        return enqueueAll(List.of(message)).getFirst();
     }
 
     /** Like {@link #enqueue}, for many messages in one statement. Returns their ids in the same order. */
@@ -54,7 +54,7 @@ public final class OutboxTemplate {
             }
             template.setPropagationBehavior(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
         }
-        return template.execute(status -> write(messages));
+        return template.execute(_ -> write(messages));
     }
 
     private List<Long> write(List<? extends Message<?>> messages) {

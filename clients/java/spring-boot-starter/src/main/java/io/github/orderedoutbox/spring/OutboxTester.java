@@ -54,7 +54,7 @@ public final class OutboxTester {
             }
         };
         OutboxTesting.assertEnqueues(
-                transactions.connection(), outbox, options(any -> true).orm(flush, () -> {}), action, expected);
+                transactions.connection(), outbox, options(_ -> true).orm(flush, () -> {}), action, expected);
     }
 
     /**

@@ -66,7 +66,7 @@ final class SpringTransactions implements TransactionRunner {
         try {
             manager.commit(begin(TransactionDefinition.PROPAGATION_MANDATORY));
             return true;
-        } catch (IllegalTransactionStateException none) {
+        } catch (IllegalTransactionStateException _) {
             return false;
         }
     }
@@ -96,7 +96,7 @@ final class SpringTransactions implements TransactionRunner {
             return holder.getConnectionHandle() != null
                     && !holder.getConnection().getAutoCommit()
                     && !holder.getConnection().isReadOnly();
-        } catch (SQLException closed) {
+        } catch (SQLException _) {
             return false;
         }
     }
