@@ -10,12 +10,10 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import psycopg
 from support import new_database
-
-T = TypeVar("T")
 
 
 class Example(NamedTuple):
@@ -40,7 +38,7 @@ EXAMPLES = {
 }
 
 
-def eventually(probe: Callable[[], T]) -> T:
+def eventually[T](probe: Callable[[], T]) -> T:
     deadline = time.monotonic() + 60
     while not (result := probe()):
         assert time.monotonic() < deadline

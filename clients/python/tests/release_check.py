@@ -19,6 +19,7 @@ from examples import EXAMPLES, assert_books_a_payment
 ROOT = Path(__file__).parents[1]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 EXTRAS = [requirement for extra in PROJECT["optional-dependencies"].values() for requirement in extra]
+REQUIREMENTS = [*PROJECT["dependencies"], *EXTRAS]
 
 
 def install(folder, *requirements):
@@ -33,21 +34,16 @@ def oldest(requirements):
 
 
 @pytest.mark.parametrize(
-    ("requirements", "selection"),
+    "requirements",
     [
-        pytest.param([*EXTRAS, "fastapi"], [], id="newest"),
-        pytest.param([*oldest(EXTRAS), "fastapi"], [], id="oldest"),
-        # Dataclasses work with an older Pydantic than models need.
-        pytest.param(
-            [*oldest(PROJECT["dependencies"]), "asyncpg", "sqlalchemy"],
-            ["tests/test_payloads.py", "tests/test_inbox.py", "-k", "not model_of"],
-            id="oldest-dependencies",
-        ),
+        pytest.param([*REQUIREMENTS, "psycopg[binary]"], id="newest"),
+        # These have no wheels for this Python: psycopg uses the system's libpq, and pip compiles asyncpg.
+        pytest.param(oldest(REQUIREMENTS), id="oldest"),
     ],
 )
-def test_the_supported_versions_work(requirements, selection, tmp_path):
-    scripts = install(tmp_path, *requirements, "anyio", "greenlet", "psycopg[binary,pool]", "pytest")
-    subprocess.run([scripts / "pytest", "-q", *selection], cwd=ROOT, check=True)
+def test_the_supported_versions_work(requirements, tmp_path):
+    scripts = install(tmp_path, *requirements, "anyio", "fastapi", "greenlet", "psycopg-pool", "pytest")
+    subprocess.run([scripts / "pytest", "-q"], cwd=ROOT, check=True)
 
 
 def test_the_wheel_has_its_data_files():

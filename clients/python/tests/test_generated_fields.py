@@ -33,7 +33,7 @@ class Refund(Stamped):
 
 @dataclass
 class Assigned:
-    id: "UUID" = field(init=False)
+    id: "UUID" = field(init=False)  # noqa: UP037 (users' classes can have quoted annotations)
     key: str = field(init=False, default="")
     stamp: Stamped | None = field(init=False, default=None)
 
@@ -61,7 +61,7 @@ class Validated:
 @dataclass
 class Statement:
     lines: list[Charge | Refund]
-    earlier: "Statement | None" = None
+    earlier: Statement | None = None
     id: UUID = field(init=False, default_factory=uuid4)
 
 

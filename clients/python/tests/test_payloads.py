@@ -45,7 +45,7 @@ class Rate(Enum):
 @dataclass
 class Part:
     name: str
-    parts: "list[Part]" = field(default_factory=list)
+    parts: list[Part] = field(default_factory=list)
 
     def __post_init__(self):
         if self.name == "s3cret":

@@ -33,7 +33,7 @@ class _Upgrade(OpContainer):
         super().__init__()
         self.function, self.call = function, call
 
-    def reverse(self) -> "_Downgrade":
+    def reverse(self) -> _Downgrade:
         return _Downgrade()
 
 

@@ -1,16 +1,11 @@
 """Keeps the calls of `aenqueue` on one transaction in order, and finds those that are not awaited."""
 
 import asyncio
-import inspect
-import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
 from ._errors import TransactionError
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 NOT_AWAITED = "aenqueue or aenqueue_many was not awaited, so its messages are missing from the commit: add `await`"
 
@@ -18,7 +13,7 @@ NOT_AWAITED = "aenqueue or aenqueue_many was not awaited, so its messages are mi
 _turns: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()
 
 # By the id of a `tx`, while its handler function is running.
-_handler_calls: dict[int, list["Call"]] = {}
+_handler_calls: dict[int, list[Call]] = {}
 
 
 class Call:
@@ -55,15 +50,6 @@ async def finishing_calls(tx: object) -> AsyncIterator[None]:
         async with _lock_of(tx):
             if not all(call.has_succeeded for call in unfinished):
                 raise TransactionError(NOT_AWAITED)
-
-
-def returns_coroutine(function: F) -> F:
-    """Marks a plain function as async. FastAPI would otherwise call it in a thread, and drop its coroutine."""
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(function)
-    else:
-        vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
-    return function
 
 
 def _lock_of(tx: object) -> asyncio.Lock:

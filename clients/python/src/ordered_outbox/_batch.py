@@ -11,7 +11,7 @@ from ._http import Response
 BATCH_SECONDS = 0.25
 """A request starts no further message after this time, so that the dispatcher learns its results soon."""
 
-Results = list[Response | None]
+type Results = list[Response | None]
 """None stands for a message that was not started."""
 
 

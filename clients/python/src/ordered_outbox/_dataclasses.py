@@ -181,7 +181,7 @@ def _with_constructor(node: dict[str, Any]) -> Any:
 def _takes(cls: type, names: list[str]) -> bool:
     try:
         inspect.signature(cls).bind(**dict.fromkeys(names))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
     return True
 
@@ -194,7 +194,8 @@ def _with_stored_values(cls: type, node: dict[str, Any]) -> Any:
     # Built at the first use, because a field's type can refer to the class.
     validator_of = cache(partial(_field_validator, cls))
 
-    def restore(instance: object, stored: object) -> object:
+    def restore(stored: object, build: Callable[[object], object]) -> object:
+        instance = build(stored)
         if not isinstance(stored, dict):
             return instance
         for name in names:
@@ -205,24 +206,8 @@ def _with_stored_values(cls: type, node: dict[str, Any]) -> Any:
                     object.__setattr__(instance, name, without_digits(value, Decimal))
         return instance
 
-    return _after_with_input(restore, node)
-
-
-def _after_with_input(function: Callable[[object, object], object], node: dict[str, Any]) -> Any:
-    """Calls `function` with the node's result and its input.
-
-    In older versions of Pydantic, a wrap validator would hide from a union how many fields the node has read.
-    """
     reference = node.pop("ref", None)
-    # An error's location has the parameter's name, and is printed without this label.
-    result = core_schema.arguments_parameter(UNION_LABEL, node)
-    unchanged = core_schema.arguments_parameter("input", core_schema.any_schema())
-    call = core_schema.call_schema(
-        core_schema.arguments_schema([result, unchanged]), lambda **named: function(named[UNION_LABEL], named["input"])
-    )
-    return core_schema.no_info_before_validator_function(
-        lambda value: {UNION_LABEL: value, "input": value}, call, ref=reference
-    )
+    return core_schema.no_info_wrap_validator_function(restore, node, ref=reference)
 
 
 def _is_generated(field: dataclasses.Field[Any]) -> bool:
@@ -234,7 +219,7 @@ def _has_value(instance: object, name: str, stored: object) -> bool:
     """An equal value is kept, because JSON lacks details such as its subclass or the name of its time zone."""
     try:
         return bool(loads(dumps(getattr(instance, name))) == loads(dumps(stored)))
-    except (AttributeError, PayloadError):
+    except AttributeError, PayloadError:
         return False
 
 
@@ -244,5 +229,5 @@ def _field_validator(cls: type, name: str) -> SchemaValidator | None:
     try:
         hints = get_type_hints(cls, localns=classes | {cls.__name__: cls}, include_extras=True)
         return validator_for(dict(TypeAdapter(hints[name]).core_schema))
-    except (NameError, PydanticUserError):
+    except NameError, PydanticUserError:
         return None

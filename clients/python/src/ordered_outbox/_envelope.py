@@ -72,14 +72,14 @@ def read_envelopes(body: bytes) -> list[Envelope]:
         raise RequestError(400, f"the batch is too long: send at most {MAX_BATCH} messages, as Outbox-Batch announces")
     try:
         return [_parse(element.decode()) for element in elements]
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         raise RequestError(400, "the body is no CloudEvents envelope: use --webhook-format cloudevents") from None
 
 
 def _is_signed(webhook: Webhook, body: bytes, headers: dict[str, str]) -> bool:
     try:
         webhook.verify(body, headers, json_parse=False)
-    except (WebhookVerificationError, ValueError):
+    except WebhookVerificationError, ValueError:
         return False
     return True
 

@@ -109,7 +109,7 @@ def _is_same(sent: Any, received: Any) -> bool:
         return True
     try:
         return bool(sent == received)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         # An array's == has no truth value.
         return True
 

@@ -6,24 +6,22 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from ._binary import BINARY_HEADER, BinaryBody, BinaryCodec
 from ._codecs import Encoded, codec_for
 from ._errors import InvalidMessageError, InvalidPayloadError
 from ._json import PayloadError
 
-P = TypeVar("P")
-
 BODY_HEADER = "outbox:body"
 CAUSE_HEADER = "outbox-cause"
 TOMBSTONE_HEADER = "kafka-tombstone"
 
 # A message's body, not decoded yet. None stands for a Kafka tombstone.
-Body = str | BinaryBody | None
+type Body = str | BinaryBody | None
 
 
-class EventType(Generic[P]):
+class EventType[P]:
     """Defines an event once, for producers and handlers. Call it to make a `Message`.
 
     `payload` is a dataclass, a Pydantic model, or `str` for a text body.
@@ -63,7 +61,7 @@ class EventType(Generic[P]):
         delay: timedelta | None = None,
         available_at: datetime | None = None,
         ordered: bool = True,
-    ) -> "Message":
+    ) -> Message:
         """Returns a message for `Outbox.enqueue`, unless the payload is invalid or a part of it would be lost.
 
         With `delay` or `available_at`, later messages of the aggregate wait too. With `ordered=False`,
@@ -93,7 +91,7 @@ class EventType(Generic[P]):
             _is_tombstone=body is None,
         )
 
-    def or_tombstone(self) -> "EventType[P | None]":
+    def or_tombstone(self) -> EventType[P | None]:
         """The same event, for a function that gets a Kafka tombstone as the payload `None`.
 
         For any other function, a tombstone is invalid. A message with `None` can be delivered in a
@@ -101,7 +99,7 @@ class EventType(Generic[P]):
         """
         other = copy.copy(self)
         other._accepts_tombstone = True
-        return cast("EventType[P | None]", other)
+        return cast(EventType[P | None], other)
 
     def __repr__(self) -> str:
         return f"EventType({self.name!r})"
@@ -187,7 +185,7 @@ class Cause:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Event(Generic[P]):
+class Event[P]:
     """What a handler function gets."""
 
     id: str

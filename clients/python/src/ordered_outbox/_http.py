@@ -9,9 +9,9 @@ from wsgiref.types import StartResponse, WSGIEnvironment
 
 from ._envelope import MAX_BODY
 
-AsgiMessage = MutableMapping[str, Any]
-Receive = Callable[[], Awaitable[AsgiMessage]]
-Send = Callable[[AsgiMessage], Awaitable[None]]
+type AsgiMessage = MutableMapping[str, Any]
+type Receive = Callable[[], Awaitable[AsgiMessage]]
+type Send = Callable[[AsgiMessage], Awaitable[None]]
 
 
 class Response(NamedTuple):

@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from datetime import timedelta
-from typing import Any, ClassVar, Generic, TypeVar, cast
+from typing import Any, ClassVar, cast
 
 from . import _sync
 from ._async_calls import finishing_calls
@@ -22,17 +22,15 @@ from ._receive import ExternalEvent, store
 from ._schema import Schema
 from ._tracing import in_trace_of
 
-P = TypeVar("P")
-Tx = TypeVar("Tx")
-Result = TypeVar("Result", bound=Awaitable[None] | None)
-
 DEFAULT_TIMEOUT = timedelta(seconds=10)
 
 
-class BaseInbox(ABC, Generic[Tx, Result]):
+class BaseInbox[Tx, Result: Awaitable[None] | None](ABC):
     """What `Inbox` and `AsyncInbox` share. `Result` is what a handler function returns."""
 
     _is_async: ClassVar[bool]
+    # By event type and aggregate type, or None for any. The value None stands for an ignored event.
+    _routes: dict[tuple[str, str | None], tuple[EventType[Any], Callable[[Event[Any], Tx], Any]] | None]
 
     def __init__(
         self, connect: object, secrets: str | Iterable[str], schema: str, timeout: timedelta, batching: bool
@@ -47,10 +45,9 @@ class BaseInbox(ABC, Generic[Tx, Result]):
         self._schema = Schema(schema, "inbox")
         self._timeout = timeout.total_seconds()
         self._batching = batching
-        # By event type and aggregate type, or None for any. The value None stands for an ignored event.
-        self._routes: dict[tuple[str, str | None], tuple[EventType[Any], Callable[[Event[Any], Tx], Any]] | None] = {}
+        self._routes = {}
 
-    def on(
+    def on[P](
         self, event_type: EventType[P]
     ) -> Callable[[Callable[[Event[P], Tx], Result]], Callable[[Event[P], Tx], Result]]:
         """Decorates the handler function of an event type.
@@ -175,7 +172,7 @@ class BaseInbox(ABC, Generic[Tx, Result]):
             )
 
 
-class Inbox(BaseInbox[Tx, None]):
+class Inbox[Tx](BaseInbox[Tx, None]):
     """Applies each event once, with blocking handler functions.
 
     `connect()` lends a connection or session on which no transaction has begun: pass psycopg's
@@ -248,7 +245,7 @@ class Inbox(BaseInbox[Tx, None]):
             yield tx
 
 
-class AsyncInbox(BaseInbox[Tx, Awaitable[None]]):
+class AsyncInbox[Tx](BaseInbox[Tx, Awaitable[None]]):
     """An `Inbox` with `async def` handler functions, which are cancelled at the timeout.
 
     As `connect`, pass psycopg's `pool.connection`, asyncpg's `pool.acquire`, or SQLAlchemy's

@@ -54,7 +54,7 @@ def without_digits(value: Any, number_type: type[float | Decimal]) -> Any:
         return number_type(value.text)
     if type(value) in (tuple, set, frozenset):
         items = [without_digits(item, number_type) for item in value]
-        return value if all(map(operator.is_, items, value)) else type(value)(items)
+        return value if all(map(operator.is_, items, value, strict=True)) else type(value)(items)
     if isinstance(value, list):
         value[:] = [without_digits(item, number_type) for item in value]
     elif isinstance(value, dict):
@@ -79,7 +79,7 @@ def without_lone_surrogates(text: str) -> str:
 def loads(text: str, parse_float: Callable[[str], object] = Decimal) -> Any:
     try:
         return json.loads(text, parse_float=parse_float)
-    except (ValueError, ArithmeticError, RecursionError):
+    except ValueError, ArithmeticError, RecursionError:
         raise PayloadError("the payload is not JSON, or exceeds Python's limits on digits or nesting") from None
 
 

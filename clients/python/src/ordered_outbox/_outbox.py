@@ -1,5 +1,6 @@
 """Writes messages in the caller's transaction."""
 
+import inspect
 import json
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import nullcontext, suppress
@@ -8,7 +9,7 @@ from importlib import import_module
 from typing import Any
 
 from . import _sync
-from ._async_calls import NOT_AWAITED, Call, returns_coroutine
+from ._async_calls import NOT_AWAITED, Call
 from ._drivers import Driver, driver_for
 from ._drivers.errors import typed_errors
 from ._errors import InvalidMessageError, NoTransactionError
@@ -65,7 +66,8 @@ class Outbox:
         driver = driver_for(tx, is_async=False, remedy="use `await outbox.aenqueue(...)` or aenqueue_many")
         return _sync.run(self._write(driver.identify(tx), driver, messages, allow_no_transaction))
 
-    @returns_coroutine
+    # Without the mark, FastAPI would call this plain function in a thread, and drop its coroutine.
+    @inspect.markcoroutinefunction
     def aenqueue(self, tx: object, message: Message, *, allow_no_transaction: bool = False) -> Coroutine[Any, Any, int]:
         """`enqueue` for an async connection or session. With SQLAlchemy, a commit fails until this is awaited."""
         write = self._prepare_async(tx, [message], allow_no_transaction)
@@ -75,7 +77,7 @@ class Outbox:
 
         return aenqueue()
 
-    @returns_coroutine
+    @inspect.markcoroutinefunction
     def aenqueue_many(
         self, tx: object, messages: Iterable[Message], *, allow_no_transaction: bool = False
     ) -> Coroutine[Any, Any, list[int]]:

@@ -1,12 +1,10 @@
 """The logic is written once, as coroutines. With a blocking driver they never suspend, so they need no loop."""
 
 from collections.abc import Coroutine
-from typing import Any, TypeVar, cast
-
-T = TypeVar("T")
+from typing import Any, cast
 
 
-def run(coroutine: Coroutine[Any, Any, T]) -> T:
+def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
     try:
         coroutine.send(None)
     except StopIteration as stop:

@@ -8,7 +8,7 @@ import dataclasses
 import json
 from contextlib import ExitStack
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _json, _sync
 from ._attempt import Attempt
@@ -25,7 +25,6 @@ from ._writes import recording
 
 __all__ = ["adeliver", "assert_enqueued", "deliver"]
 
-_Tx = TypeVar("_Tx")
 
 _NOT_COMPARED = (*TRACE_HEADERS, CAUSE_HEADER)
 
@@ -71,7 +70,7 @@ def deliver(inbox: Inbox[Any], tx: object, message: Message, *, rollback_check: 
     _sync.run(_deliver(inbox, tx, message, rollback_check))
 
 
-async def adeliver(inbox: AsyncInbox[_Tx], tx: _Tx, message: Message, *, rollback_check: bool = True) -> None:
+async def adeliver[Tx](inbox: AsyncInbox[Tx], tx: Tx, message: Message, *, rollback_check: bool = True) -> None:
     """`deliver` for an `AsyncInbox`."""
     if not isinstance(inbox, AsyncInbox):
         raise TypeError("for an Inbox, use deliver(...)")

@@ -13,7 +13,7 @@ from .errors import READ_ONLY, library_of, sqlstate
 
 LIBRARIES = ("asyncpg", "django", "psycopg", "sqlalchemy")
 
-Rows = Sequence[Sequence[Any]]
+type Rows = Sequence[Sequence[Any]]
 
 
 class Driver(ABC):

@@ -16,7 +16,7 @@ class Asyncpg(Driver):
     is_async = True
     begin_hint = "connection.transaction()"
 
-    def __init__(self, connection: "Connection[Any]") -> None:
+    def __init__(self, connection: Connection[Any]) -> None:
         self.connection = connection
         self._block = AsyncExitStack()
 

@@ -1,14 +1,12 @@
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from psycopg import AsyncConnection, AsyncCursor, Connection, Cursor
 from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 
 from . import Driver, Rows, with_names
-
-C = TypeVar("C", Connection[Any], AsyncConnection[Any])
 
 
 def wrap(tx: object) -> Driver | None:
@@ -17,7 +15,7 @@ def wrap(tx: object) -> Driver | None:
     return Blocking(tx) if isinstance(tx, Connection) else None
 
 
-class Psycopg(Driver, Generic[C]):
+class Psycopg[C: (Connection[Any], AsyncConnection[Any])](Driver):
     """The subclasses make their own cursors, because the connection's factories can change rows and placeholders."""
 
     begin_hint = "connection.transaction()"

@@ -2,7 +2,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from sqlalchemy import Connection, Engine, MetaData, Table, event, text
 from sqlalchemy.exc import DBAPIError, UnboundExecutionError
@@ -12,8 +12,6 @@ from sqlalchemy.util import ScopedRegistry
 from .._errors import NoTransactionError, TransactionError
 from .._writes import Unit, Writes
 from . import Driver, Rows, sqlalchemy_close, with_names
-
-T = TypeVar("T")
 
 _A_WRITE = Table("outbox", MetaData()).update()
 
@@ -46,7 +44,7 @@ class SqlAlchemy(Driver):
         self._is_lost = False
         self._has_sent_commit = False
 
-    async def _call(self, function: Callable[[], T]) -> T:
+    async def _call[T](self, function: Callable[[], T]) -> T:
         result: T = await self._facade.run_sync(lambda _: function()) if self.is_async else function()
         return result
 

@@ -40,7 +40,7 @@ class _Uncommitted:
     # The innermost savepoint at the time, or the transaction.
     place: SessionTransaction | None
     # Logs the problem. It also runs if the session is never closed: when it is collected, or the process ends.
-    report: "weakref.finalize[Any, Session]"
+    report: weakref.finalize[Any, Session]
     # Only for an AsyncSession, whose work runs where the caller's exception is not visible.
     is_failing: bool = False
 
