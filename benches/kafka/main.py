@@ -20,7 +20,7 @@ from relays import DEBEZIUM_VERSION, Debezium, Outbox, Relay, TunedOutbox, start
 from rounds import DURATION, MEDIAN, MEMORY, P99, RATE, Figures, Round
 
 # By scenario, then by relay: the figures of each round.
-Results = dict[str, dict[str, list[Figures]]]
+type Results = dict[str, dict[str, list[Figures]]]
 
 QUICK = os.environ.get("QUICK", "") not in ("", "0")
 ROUNDS = 1 if QUICK else 3

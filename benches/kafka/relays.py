@@ -15,7 +15,7 @@ from broker import KAFKA, Broker
 from postgres import RELAY_ROLE, Postgres
 from processes import ROOT, Process, free_port, running
 
-Scenario = Literal["backlog", "live"]
+type Scenario = Literal["backlog", "live"]
 
 DEBEZIUM_VERSION = "3.7.1.Final"
 CONNECT_JAVA_OPTIONS = os.environ.get("CONNECT_JAVA_OPTIONS", "-Xms256m -Xmx256m -XX:+UseParallelGC").split()

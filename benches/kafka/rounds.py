@@ -12,7 +12,7 @@ from postgres import Postgres
 from processes import Failure, Process
 from relays import Relay
 
-Figures = dict[str, float]
+type Figures = dict[str, float]
 
 RATE = "rate, messages/s"
 DURATION = "duration, s"

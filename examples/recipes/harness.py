@@ -8,8 +8,6 @@ Then the service places three orders, and `outbox run --drain` sends the message
 the last one twice and the second one late, which is then admitted.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import json

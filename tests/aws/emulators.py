@@ -43,7 +43,7 @@ class Emulator:
         if not is_loopback(self.endpoint):
             raise ValueError("AWS_ENDPOINT_URL is not on loopback; run localstack/up && . localstack/env")
 
-    def start(self, *arguments: str) -> "subprocess.Popen[str]":
+    def start(self, *arguments: str) -> subprocess.Popen[str]:
         return subprocess.Popen(
             [sys.executable, "-B", str(Path(__file__).with_name("main.py")), *arguments],
             env=ISOLATED | {"AWS_ENDPOINT_URL": self.endpoint},

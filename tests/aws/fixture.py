@@ -12,7 +12,7 @@ from botocore.exceptions import ClientError
 
 from account import Account, allow_topic
 
-Json = dict[str, Any]
+type Json = dict[str, Any]
 KIB, MIB = 1024, 1024 * 1024
 # Codes that blame the content, as in src/transport/aws/classify.rs.
 CONTENT = re.compile(
@@ -41,7 +41,7 @@ class Check:
     part: str
     name: str
     assumption: str
-    run: Callable[["Fixture"], None]
+    run: Callable[[Fixture], None]
     queue: dict[str, str] = field(default_factory=dict)
     is_fifo: bool = True
     # Attributes of the queue's subscription to a topic, if it has one.
@@ -53,10 +53,10 @@ class Check:
 CHECKS: list[Check] = []
 
 
-def check(part: str, **resources: Any) -> Callable[[Callable[["Fixture"], None]], None]:
+def check(part: str, **resources: Any) -> Callable[[Callable[[Fixture], None]], None]:
     """Registers a function as a check. Its docstring is the assumption."""
 
-    def register(run: Callable[["Fixture"], None]) -> None:
+    def register(run: Callable[[Fixture], None]) -> None:
         CHECKS.append(Check(part, run.__name__.replace("_", "-"), run.__doc__ or "", run, **resources))
 
     return register

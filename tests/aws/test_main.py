@@ -36,11 +36,11 @@ def setUpModule() -> None:
     MOTO = unittest.enterModuleContext(moto())
 
 
-def start(emulator: Emulator, *parts: str) -> "subprocess.Popen[str]":
+def start(emulator: Emulator, *parts: str) -> subprocess.Popen[str]:
     return emulator.start("--account", emulator.account, "--region", REGION, *parts)
 
 
-def finish(process: "subprocess.Popen[str]", answer: str) -> tuple[int, str]:
+def finish(process: subprocess.Popen[str], answer: str) -> tuple[int, str]:
     output, _ = process.communicate(answer)
     return process.returncode, output
 
@@ -54,7 +54,7 @@ def existing(emulator: Emulator, output: str) -> list[str]:
     return emulator.names(re.findall(r"outbox-test-\w+-", output)[0])
 
 
-def read_until_testing(process: "subprocess.Popen[str]") -> str:
+def read_until_testing(process: subprocess.Popen[str]) -> str:
     assert process.stdin and process.stdout
     print(MOTO.account, file=process.stdin, flush=True)
     output = ""

@@ -30,7 +30,7 @@ class Browser:
             self.cookies[name] = value
         return response
 
-    def sign_in(self, email: str, group: str, status: int = 302) -> "Browser":
+    def sign_in(self, email: str, group: str, status: int = 302) -> Browser:
         login = dict(urllib.parse.parse_qsl(self.open("/oauth2/start").headers["Location"].partition("?")[2]))
         require(login["redirect_uri"] == f"https://{HOST}/oauth2/callback", f"a wrong redirect: {login}")
         query = urllib.parse.urlencode({"code": f"{email}:{group}", "state": login["state"]})

@@ -8,7 +8,7 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
@@ -17,7 +17,6 @@ LOGS = ROOT / "target/cluster" / pathlib.Path(sys.argv[0]).stem.removeprefix("ch
 WORK = pathlib.Path("/run/cluster")
 TIMEOUT = 120
 
-T = TypeVar("T")
 _started = time.monotonic()
 _failures: list[str] = []
 
@@ -74,7 +73,7 @@ def require_no_background_failure() -> None:
         raise Failure(_failures[0])
 
 
-def wait(what: str, attempt: Callable[[], T | None], timeout: float = TIMEOUT) -> T:
+def wait[T](what: str, attempt: Callable[[], T | None], timeout: float = TIMEOUT) -> T:
     """Returns the first result that is true."""
     deadline = time.monotonic() + timeout
     while True:

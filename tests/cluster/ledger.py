@@ -7,7 +7,7 @@ from services.postgres import Server
 from services.producer import Producer
 
 # An account and a sequence number.
-Entry = tuple[str, int]
+type Entry = tuple[str, int]
 DISTINCT = "SELECT count(DISTINCT (account, sequence)) FROM ledger"
 
 

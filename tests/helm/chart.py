@@ -20,7 +20,7 @@ PRODUCTION = (*SHARDS, CHART / "examples/production.yaml")
 EVERYTHING = (*PRODUCTION, Path(__file__).with_name("everything.yaml"))
 QUEUE = "https://sqs.eu-west-1.amazonaws.com/123456789012/orders.fifo"
 
-Object = dict[str, Any]
+type Object = dict[str, Any]
 
 
 class Rejected(Exception):

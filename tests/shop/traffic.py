@@ -25,7 +25,7 @@ STREAMS = {
 }
 
 # Entries by service, aggregate type and order.
-Ledgers = dict[tuple[str, str, str], list[str]]
+type Ledgers = dict[tuple[str, str, str], list[str]]
 
 
 def count(entries: Ledgers) -> int:
