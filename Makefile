@@ -294,8 +294,7 @@ bench-claim: prerequisites up ## Measure claim throughput under hot aggregates, 
 bench-live: up ## Measure the database's cost per event in live traffic [QUICK=1 RATES=500 PROGRAM=]
 	@benches/peers/install
 	@$(if $(PROGRAM),,cargo build --release --bin outbox)
-	@$(WITH_SERVICES) QUICK=$(QUICK) PATH="$(CURDIR)/benches/peers/node_modules/.bin:$$PATH" \
-		node benches/peers/live.mjs "$(or $(PROGRAM),target/release/outbox)" $(RATES)
+	@$(WITH_SERVICES) QUICK=$(QUICK) node benches/peers/live.mjs "$(or $(PROGRAM),target/release/outbox)" $(RATES)
 
 .PHONY: bench-handler
 bench-handler: up ## Measure the way to a handler, through SQS and beside job queues [QUICK=1 PARTS=sqs-hot LANGUAGES=go CONTENDERS= RATE= ROUNDS= PROGRAM=]
@@ -312,8 +311,7 @@ bench-capacity: up ## Compare the adaptive concurrency with fixed ones [PARTS=1s
 	@benches/peers/install
 	@$(MAKE) --silent -C clients/typescript dist/.built
 	@$(if $(PROGRAM),,cargo build --release --bin outbox)
-	@$(WITH_SERVICES) PATH="$(CURDIR)/benches/peers/node_modules/.bin:$$PATH" \
-		node benches/peers/capacity/main.mjs "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
+	@$(WITH_SERVICES) node benches/peers/capacity/main.mjs "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
 
 .PHONY: bench-provider
 bench-provider: up ## Measure calls to a slow provider, outside and inside the transaction [QUICK=1 PARTS=suspects]
@@ -323,13 +321,11 @@ bench-provider: up ## Measure calls to a slow provider, outside and inside the t
 bench-consumer: up ## Measure a consumer's deduplication cost per message
 	@$(WITH_SERVICES) benches/consumer.py
 
-# On Linux, node_modules has the newer Node.js that sqs-consumer needs.
 .PHONY: bench-inbox
 bench-inbox: up ## Compare the inbox with sqs-consumer [QUICK=1 PARTS=gates PROGRAM=]
 	@benches/peers/install
 	@$(if $(PROGRAM),,cargo build --release --bin outbox)
-	@$(WITH_SERVICES) QUICK=$(QUICK) PATH="$(CURDIR)/benches/peers/node_modules/.bin:$$PATH" \
-		node benches/peers/inbox/main.mjs "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
+	@$(WITH_SERVICES) QUICK=$(QUICK) node benches/peers/inbox/main.mjs "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
 
 .PHONY: bench-kafka
 bench-kafka: up ## Compare with Debezium's outbox router on Kafka (Linux) [QUICK=1 PROGRAM=]

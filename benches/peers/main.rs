@@ -26,8 +26,8 @@ fn main() {
         return naive::run();
     }
     bench_support::run(async {
-        if let Err(problem) = peer::node() {
-            eprintln!("{problem}");
+        if !peer::are_installed() {
+            eprintln!("the peers are not installed: run `make bench PEERS=1`, which does that");
             std::process::exit(1);
         }
         let mut meter = Meter::start().await;
