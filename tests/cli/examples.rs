@@ -1,16 +1,15 @@
 //! The examples do what they say, on LocalStack: each is run as a process of its own.
 
 use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use test_support::queue::{Queue, localstack};
 use test_support::{Database, execute, rows};
 
-/// Cargo puts examples beside the folder of this test.
+/// Cargo puts examples in a folder beside the program.
 fn example(name: &str) -> PathBuf {
-    let own = std::env::current_exe().unwrap();
-    own.ancestors().nth(2).unwrap().join("examples").join(name)
+    Path::new(test_support::program::path()).with_file_name("examples").join(name)
 }
 
 /// Ends with its value.

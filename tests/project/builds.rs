@@ -1,4 +1,4 @@
-//! `make demo` and `make test` share their compiled dependencies.
+//! `make demo` and `make test` share their compiled dependencies, and tests start through the runner.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -27,4 +27,10 @@ fn the_demos_dependencies_have_the_features_of_the_tests() {
             "the demo compiles {dependency}, but the tests {in_tests:?}: add the features to tests/features/Cargo.toml"
         );
     }
+}
+
+/// The runner knows a test by its path, which is Cargo's to change. It always sets this variable.
+#[test]
+fn tests_get_the_environment_that_keeps_them_out_of_aws() {
+    assert!(std::env::var_os("RUST_TEST_THREADS").is_some(), "tests/support/runner does not recognize this program");
 }
