@@ -102,6 +102,8 @@ impl PgBouncer {
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn dispatchers_share_two_connections_of_pgbouncer_and_send_everything_in_order() {
+    // The checks of three starts queue for two connections, and each warns after 15 s.
+    test_support::run_alone();
     if !is_installed() {
         return;
     }
