@@ -423,7 +423,7 @@ mod tests {
     /// Each part's name, and its values of one key.
     fn values_of(text: &str, key: &str) -> Vec<String> {
         let describe = |part: &Declaration| {
-            let values = part.settings.get(key).map(|setting| setting.values.join(" ")).unwrap_or_default();
+            let values = part.settings.get(key).map_or_default(|setting| setting.values.join(" "));
             format!("{}.{} {values}", part.service, part.schema)
         };
         parse(text).unwrap().parts.iter().map(describe).collect()
