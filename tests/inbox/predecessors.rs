@@ -1,5 +1,8 @@
 //! P10: an inbox applies no message whose predecessor it lacks, and nothing waits in vain.
 
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 use test_support::{Database, Postgres, eventually, migrate_to};
@@ -116,6 +119,71 @@ async fn a_redrive_fills_the_holes_in_any_order() {
     inbox.receive(&[redriven(first(1))]).await;
 
     assert_eq!(order(&inbox).await, "1 2 3 4 5 6 7 8");
+}
+
+#[tokio::test]
+async fn a_late_message_stops_its_successors_although_its_batch_has_a_later_hole() {
+    let inbox = Inbox::new().await;
+
+    inbox.receive(&[after(1, 2), first(1), after(3, 4)]).await;
+    assert_eq!(order(&inbox).await, "2:MissingPredecessor 1:LateArrival 4");
+
+    inbox.receive(&[after(2, 3)]).await;
+    assert_eq!(order(&inbox).await, "1 2 3 4");
+}
+
+#[tokio::test]
+async fn a_wait_moves_to_the_successor_of_an_earlier_hole() {
+    let inbox = having(&[ours("a", 3), after(4, 5)]).await;
+
+    inbox.receive(&[after(1, 2)]).await;
+    assert_eq!(order(&inbox).await, "3:MissingPredecessor 5 2:LateArrival");
+
+    receive_each(&inbox, &[first(1), after(3, 4)]).await;
+    assert_eq!(order(&inbox).await, "1 2 3 4 5");
+}
+
+/// In each round, an aggregate's messages arrive shuffled. One comes twice, and one is only the notice of its skip.
+#[tokio::test]
+async fn in_any_order_and_any_batches_only_an_unbroken_start_can_be_claimed() {
+    const MESSAGES: i64 = 7;
+    let inbox = Inbox::new().await;
+    let mut random = StdRng::seed_from_u64(1);
+
+    for round in 0..100 {
+        let aggregate = format!("round-{round}");
+        let ids = round * MESSAGES + 1..=(round + 1) * MESSAGES;
+        let [skipped, repeated] = [(); 2].map(|()| random.random_range(ids.clone()));
+        let record = |id: i64| {
+            let (way, event_type) = if id == skipped { ("skip", "outbox:skipped") } else { ("queue", "Paid") };
+            let predecessor = if id == *ids.start() { String::new() } else { format!(" {} {RECENTLY}", id - 1) };
+            with(with_link(ours(&aggregate, id), &format!("shop-{id} {way} -{predecessor}")), EVENT_TYPE, event_type)
+        };
+        let in_order: Vec<_> = ids.clone().filter(|id| *id != skipped).collect();
+        let mut arrivals: Vec<_> = ids.clone().chain([repeated]).collect();
+        arrivals.shuffle(&mut random);
+
+        let mut claimable = Vec::new();
+        for batch in arrivals.chunks(random.random_range(1..=6)) {
+            inbox.receive(&batch.iter().copied().map(record).collect::<Vec<_>>()).await;
+
+            claimable = before_first_gate(&inbox, &aggregate).await;
+            assert!(
+                in_order.starts_with(&claimable),
+                "{claimable:?} after {batch:?} of {arrivals:?} without {skipped}"
+            );
+            if let Some(head) = claimable.first() {
+                mark_tried(&inbox, *head).await;
+            }
+        }
+        assert_eq!(claimable, in_order, "after {arrivals:?} without {skipped}");
+    }
+}
+
+async fn before_first_gate(inbox: &Inbox, aggregate: &str) -> Vec<i64> {
+    let rows = "SELECT (payload #>> '{}')::bigint, status = 'dead' FROM outbox WHERE aggregate_id = $1 ORDER BY id";
+    let rows: Vec<(i64, bool)> = sqlx::query_as(rows).bind(aggregate).fetch_all(inbox.store.pool()).await.unwrap();
+    rows.into_iter().map_while(|(id, is_gate)| (!is_gate).then_some(id)).collect()
 }
 
 #[tokio::test]

@@ -176,7 +176,7 @@ BEGIN
         (64, 'typed state', '9b555afd41ac3b44bc275bacad4f9bf74248fc5b61b9f71eff8c8e1dc88f73a6919011d5710e5e57554cd2fa6d393301'),
         (65, 'fill typed state', '6ffab7ec2c69dd620bfc5e88b3a9733a1ae61645e45b2c2485a568a05e4640edda4f994a23a91d29ca311ceba401c850'),
         (66, 'read typed state', 'a57d46bb5f3d03f59dbb1ed87d1c8c076095e038a7bcbb6e1139a4b1ba84ecfee289919ea83500946c4b18380179b621'),
-        (67, 'runs', '6c86ca8dcbd3ba188613bc95b03589822e87bea23a7b97b008ea68c7e4e0737b589a4e913676de70ecb4c963722cb532')
+        (67, 'runs', 'a99c22ac96f87e0f36c0af7fa0d5d6020a8c836cdde9af0507415ffe7c17da441f452b6605441014337aec705f60d3bc')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -20051,7 +20051,7 @@ END
 $$;
 $outbox_sql$),
 
-(67, 'runs', '6c86ca8dcbd3ba188613bc95b03589822e87bea23a7b97b008ea68c7e4e0737b589a4e913676de70ecb4c963722cb532',
+(67, 'runs', 'a99c22ac96f87e0f36c0af7fa0d5d6020a8c836cdde9af0507415ffe7c17da441f452b6605441014337aec705f60d3bc',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 67;',
 $outbox_sql$-- A queue whose inbox waits for predecessors gets an aggregate's run in one request. It rewrites no table.
 
@@ -20265,6 +20265,70 @@ $$;
 
 COMMENT ON FUNCTION outbox_apply IS
     'Call it first in the transaction of a handler. True: apply the message. False: applied before';
+
+-- An aggregate has at most one wait. It is an ordinary gate, so that every dispatcher respects it, and whatever
+-- arrives later is behind it. A message that is a gate already keeps its own reason.
+--
+-- A wait that has begun moves forward if a successor of `missing_id` stands before its gate. One batch can both lack
+-- a message and bring an earlier one late, and a redrive can reveal an earlier hole.
+--
+-- Nothing happens if no untried message follows `missing_id`. The caller holds the aggregate's guard.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_begin_wait(aggregate text, sender text, missing_id bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    last_tried bigint;
+    gate_id bigint;
+    former_gate_id bigint;
+    former_outbox_id bigint;
+BEGIN
+    SELECT w.message_id,
+           (SELECT r.outbox_id FROM outbox_received AS r WHERE r.message_id = w.message_id AND r.source = sender)
+    INTO former_gate_id, former_outbox_id FROM outbox_wait AS w WHERE w.aggregate_id = aggregate;
+
+    -- No untried message before a gate follows it at its producer. So this reads nothing of a long wait.
+    IF FOUND AND NOT EXISTS (
+        SELECT FROM outbox_received AS r
+        WHERE r.aggregate_id = aggregate AND r.source = sender AND r.outbox_id > missing_id
+          AND r.outbox_id < coalesce(former_outbox_id, 9223372036854775807) AND r.message_id + 0 < former_gate_id)
+    THEN
+        RETURN;
+    END IF;
+
+    -- A claim can take the message until it is locked.
+    LOOP
+        last_tried := outbox_last_tried(aggregate, sender, missing_id);
+        SELECT r.message_id INTO gate_id
+        FROM (SELECT r.message_id FROM outbox_received AS r
+              WHERE r.aggregate_id = aggregate AND r.source = sender AND r.outbox_id > last_tried
+              ORDER BY r.message_id + 0 OFFSET 0) AS r
+        WHERE outbox_is_untried(r.message_id)
+        LIMIT 1;
+        IF NOT FOUND OR gate_id >= former_gate_id THEN
+            RETURN;
+        END IF;
+
+        PERFORM FROM outbox AS o WHERE o.id = gate_id FOR UPDATE;
+        EXIT WHEN outbox_is_untried(gate_id);
+    END LOOP;
+
+    UPDATE outbox AS o
+    SET status = 'dead', parked = false, died_at = now(), newest_at_death = 0, error_code = 'MissingPredecessor',
+        last_error = 'MissingPredecessor: it waits for an earlier message of its aggregate'
+    WHERE o.id = gate_id AND o.died_at IS NULL;
+    INSERT INTO outbox_wait (aggregate_id, message_id) VALUES (aggregate, gate_id)
+    ON CONFLICT (aggregate_id) DO UPDATE SET message_id = excluded.message_id;
+
+    IF former_gate_id IS NOT NULL THEN
+        UPDATE outbox AS o SET status = 'pending', died_at = NULL, last_error = NULL, error_code = NULL
+        WHERE o.id = former_gate_id AND o.error_code = 'MissingPredecessor';
+    END IF;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_begin_wait IS
+    'Internal: makes a gate of the first untried message that comes after this one of its producer';
 
 -- An inbox applies no message whose predecessor it lacks (P10). This function runs after a batch is stored,
 -- under the guards of its aggregates. It notes what they lack, and starts their waits.
@@ -20988,9 +21052,9 @@ DECLARE
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     created CONSTANT name[] := '{}';
     replaced CONSTANT name[] := '{
-        outbox_apply, outbox_delete_dependents, outbox_follow_links, outbox_lacks_predecessor,
-        outbox_note_skip, outbox_receive_parse, outbox_repair, outbox_resend_obstacle,
-        outbox_set_waiting, outbox_store}';
+        outbox_apply, outbox_begin_wait, outbox_delete_dependents, outbox_follow_links,
+        outbox_lacks_predecessor, outbox_note_skip, outbox_receive_parse, outbox_repair,
+        outbox_resend_obstacle, outbox_set_waiting, outbox_store}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP

@@ -86,7 +86,10 @@ impl Inbox {
 
     fn wait_or_place(&mut self, system: &System) {
         match self.awaited.first() {
-            Some(lacking) => self.wait = self.wait.or_else(|| self.unfinished().find(|id| *id > lacking)),
+            Some(lacking) => {
+                let gate = self.unfinished().find(|id| *id > lacking || self.wait == Some(*id));
+                self.wait = gate;
+            }
             None => self.place(system),
         }
     }
