@@ -162,4 +162,4 @@ def response_behind_a_full_pool(system, post):
 
 def test_a_timeout_that_was_spent_waiting_for_the_pool_is_marked(system, post):
     status, headers, text = eventually("a request waits", lambda: response_behind_a_full_pool(system, post), seconds=60)
-    assert (status, headers["Outbox-Failure"], "pool" in text) == (503, "no-connection", True)
+    assert (status, headers["Outbox-Failure"], "pool" in text) == (503, "no-connection", True), text
