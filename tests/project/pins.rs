@@ -50,7 +50,7 @@ fn every_action_is_pinned_to_a_commit() {
 fn the_pins_of_localstack_are_current() {
     let wanted = read_to_string("localstack/requirements.in").unwrap().to_lowercase();
     let pinned = read_to_string("localstack/requirements.txt").unwrap();
-    for (package, version) in wanted.lines().filter_map(|line| line.split(' ').next()?.split_once("==")) {
+    for (package, version) in wanted.lines().filter_map(|line| line.split_once("==")) {
         let name = package.split('[').next().unwrap();
         let pin = format!("{name}=={version}");
         assert!(
