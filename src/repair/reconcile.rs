@@ -20,6 +20,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use futures::future::OptionFuture;
 
 use self::candidates::Candidates;
 #[cfg(feature = "cli")]
@@ -223,7 +224,11 @@ impl Reconciliation {
         }
         let candidates = Box::pin(self.candidates.select(&self.sides, batch, &mut self.tally.totals)).await?;
         let messages = candidates.iter().map(|c| (c.aggregate_id.as_str(), c.id, c.aggregate_type.as_str())).collect();
-        let states = Box::pin(consumer::states(&self.sides.consumer, &self.sides.subject, messages)).await;
+        let looking_up = Box::pin(consumer::states(&self.sides.consumer, &self.sides.subject, messages));
+        let reading_ahead =
+            OptionFuture::from(self.scans.last_mut().map(|scan| Box::pin(scan.read_ahead(&self.sides))));
+        let (states, read_ahead) = tokio::join!(looking_up, reading_ahead);
+        read_ahead.transpose()?;
         let mut messages: Vec<_> = candidates.into_iter().zip(states.map_err(ReconcileError::Consumer)?).collect();
         candidates::exempt_erased(&self.sides, &mut messages).await.map_err(ReconcileError::Producer)?;
         candidates::exempt_replayed(&self.sides, &mut messages).await.map_err(ReconcileError::Producer)?;

@@ -62,6 +62,38 @@ impl<Row, Cursor> Pages<Row, Cursor> {
     }
 }
 
+impl Pages<Written, (String, MessageId)> {
+    async fn read(&mut self, sides: &Sides, range: Range<'_>, page_size: usize) -> Result<(), ReconcileError> {
+        let Some((aggregate_id, id)) = self.next_page() else { return Ok(()) };
+        let page = producer::written_after(&sides.producer, aggregate_id, *id, page_size).await;
+        let mut page = page.map_err(ReconcileError::Producer)?;
+
+        page.retain(|message| range.contains(&message.aggregate_id));
+        self.cursor = page.get(page_size - 1).map(|last| (last.aggregate_id.clone(), last.id));
+        page.retain(|message| range.wants(&message.aggregate_id, message.id));
+        self.rows.extend(page);
+        Ok(())
+    }
+}
+
+/// The part of an index that a scan reads: all of it, or `only` one aggregate with its unordered messages.
+#[derive(Clone, Copy)]
+struct Range<'a> {
+    only: Option<&'a str>,
+    sides: &'a Sides,
+}
+
+impl Range<'_> {
+    fn contains(self, aggregate_id: &str) -> bool {
+        self.only.is_none_or(|only| unordered::is_in_range(only, aggregate_id))
+    }
+
+    fn wants(self, aggregate_id: &str, id: MessageId) -> bool {
+        let has_own_scan = self.sides.scope.aggregates.contains(aggregate_id);
+        self.only.is_none_or(|only| only == if has_own_scan { aggregate_id } else { unordered::key(aggregate_id, id) })
+    }
+}
+
 impl Scan {
     pub(super) fn new(sides: &Sides, aggregate: Option<&str>) -> Self {
         let first = Record { aggregate_id: aggregate.unwrap_or_default().to_owned(), ..Record::default() };
@@ -108,27 +140,17 @@ impl Scan {
         }
     }
 
+    /// Reads the outbox's next page early, so that its database works while the consumer's does.
+    pub(super) async fn read_ahead(&mut self, sides: &Sides) -> Result<(), ReconcileError> {
+        if self.page_size < PAGE {
+            return Ok(());
+        }
+        self.written.read(sides, Range { only: self.aggregate.as_deref(), sides }, PAGE).await
+    }
+
     async fn read(&mut self, sides: &Sides) -> Result<(), ReconcileError> {
         let page_size = std::mem::replace(&mut self.page_size, PAGE);
-        let only = self.aggregate.as_deref();
-        let is_in_range = |aggregate_id: &str| only.is_none_or(|only| unordered::is_in_range(only, aggregate_id));
-        let is_wanted = |aggregate_id: &str, id| {
-            let has_own_scan = sides.scope.aggregates.contains(aggregate_id);
-            only.is_none_or(|only| only == if has_own_scan { aggregate_id } else { unordered::key(aggregate_id, id) })
-        };
-
-        let messages = async {
-            if let Some((aggregate_id, id)) = self.written.next_page() {
-                let mut page = producer::written_after(&sides.producer, aggregate_id, *id, page_size)
-                    .await
-                    .map_err(ReconcileError::Producer)?;
-                page.retain(|message| is_in_range(&message.aggregate_id));
-                self.written.cursor = page.get(page_size - 1).map(|last| (last.aggregate_id.clone(), last.id));
-                page.retain(|message| is_wanted(&message.aggregate_id, message.id));
-                self.written.rows.extend(page);
-            }
-            Ok(())
-        };
+        let range = Range { only: self.aggregate.as_deref(), sides };
 
         let records = async {
             for (table, pages) in &mut self.records {
@@ -136,16 +158,16 @@ impl Scan {
                 let page = consumer::records_after(&sides.consumer, *table, &sides.subject, after, page_size).await;
                 let mut page = page.map_err(ReconcileError::Consumer)?;
                 page.iter().try_for_each(|record| sides.check_consumer(&record.consumer))?;
-                page.retain(|record| is_in_range(&record.aggregate_id));
+                page.retain(|record| range.contains(&record.aggregate_id));
                 pages.cursor = page.get(page_size - 1).cloned();
-                page.retain(|record| is_wanted(&record.aggregate_id, record.id));
+                page.retain(|record| range.wants(&record.aggregate_id, record.id));
                 self.has_other_sources |= page.iter().any(|record| record.id > 0 && !sides.subject.owns(record));
                 pages.rows.extend(page.into_iter().filter(|record| sides.subject.owns(record)));
             }
             Ok(())
         };
 
-        let (messages, records) = tokio::join!(messages, records);
+        let (messages, records) = tokio::join!(self.written.read(sides, range, page_size), records);
         messages.and(records)
     }
 }
