@@ -26,6 +26,7 @@ mod discards;
 mod error;
 mod exclusions;
 mod healing;
+mod incomplete;
 mod link;
 mod local;
 mod peers;

@@ -68,6 +68,21 @@ async fn it_stores_an_unreported_message_ahead_of_the_reported_one_of_its_aggreg
     assert_eq!(stored(&pair, "b").await, [2, 4, 5]);
 }
 
+// P10
+#[tokio::test]
+async fn no_repair_stores_a_message_that_has_overtaken_an_unsent_one() {
+    for repair in [REPAIR, "--repair --reason lost --yes"] {
+        let pair = with_unreported_losses("").await;
+        let refused =
+            "UPDATE outbox SET status = 'dead', died_at = now(), done_at = NULL, last_error = 'refused' WHERE id = 4";
+        sql(&pair.producer, refused).await;
+
+        let ran = pair.reconcile(repair);
+
+        assert_eq!(stored(&pair, "b").await, [2], "{ran}");
+    }
+}
+
 #[tokio::test]
 async fn it_reads_a_history_of_several_pages() {
     let pair = Pair::in_agreement(1).await;

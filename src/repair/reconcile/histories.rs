@@ -1,4 +1,4 @@
-//! Reads all that some aggregates have sent, at a cost that does not depend on the other aggregates.
+//! Reads all messages of some aggregates, at a cost that does not depend on the other aggregates.
 //!
 //! Like a selection, it cannot find a message that only the consumer has.
 
@@ -65,7 +65,7 @@ impl HistoryScan {
     async fn read_aggregates(&mut self, outbox: &Store) -> Result<Vec<Written>, StoreError> {
         let asked = self.unread_aggregates.iter().take(AGGREGATES_PER_QUERY);
         let (aggregates, after_ids): (Vec<_>, Vec<_>) = asked.cloned().unzip();
-        let page = producer::sent_of(outbox, &aggregates, &after_ids).await?;
+        let page = producer::written_of(outbox, &aggregates, &after_ids).await?;
 
         match page.get(PAGE - 1) {
             // The page is full, so its last aggregate may have more.

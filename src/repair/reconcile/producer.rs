@@ -81,15 +81,15 @@ pub(super) async fn sent_after(
     mark_applied(store, page).await
 }
 
-/// The next page of the messages that these aggregates have sent, each after its id in `after_ids`.
+/// The next page of the messages of these aggregates, each after its id in `after_ids`.
 #[cfg(feature = "cli")]
-pub(super) async fn sent_of(
+pub(super) async fn written_of(
     store: &Store,
     aggregates: &[String],
     after_ids: &[MessageId],
 ) -> Result<Vec<Written>, StoreError> {
     let query =
-        sqlx::query_file_as!(Written, "src/repair/reconcile/sql/sent_of.sql", aggregates, after_ids, PAGE as i64);
+        sqlx::query_file_as!(Written, "src/repair/reconcile/sql/written_of.sql", aggregates, after_ids, PAGE as i64);
     let page = query.fetch_all(server::read_only(store)).await.map_err(failed("read messages"))?;
     mark_applied(store, page).await
 }

@@ -22,7 +22,7 @@ use crate::message::MessageId;
 use crate::model::moment::Moment;
 use crate::model::target::HoldKind;
 use crate::publisher::routes::Routes;
-use crate::repair::reconcile::{MessageStanding, Observation, Parties};
+use crate::repair::reconcile::{MessageStanding, Observation, Parties, Reconciliation};
 use crate::repair::resend;
 use crate::repair::resend::records::Resend;
 use crate::repair::resend::{Draft, Purpose, Run, Wait};
@@ -206,6 +206,16 @@ impl Backfill {
         Ok(())
     }
 
+    /// Starts a comparison for [`selection`](Self::selection). A repair reads only the aggregates that the last one
+    /// found incomplete. A restore reads all, since its inbox can lose what was in flight.
+    pub(super) async fn start_selecting(&self) -> Result<Reconciliation, RestoreError> {
+        let reconciliation = self.link.start().await?;
+        Ok(match self.comparison.incomplete.histories().filter(|_| self.link.is_repair()) {
+            Some(histories) => reconciliation.of_histories(histories),
+            None => reconciliation,
+        })
+    }
+
     /// Selects every sent message that the inbox lacks now. Those that are still in its queue are
     /// dropped there as duplicates. Without a mandate, it writes nothing.
     pub(super) async fn draft(
@@ -224,7 +234,7 @@ impl Backfill {
             None => Draft::dry_run(&producer.store, purpose).await,
         };
 
-        let (mut draft, mut reconciliation) = (draft.map_err(at(subject))?, self.link.start().await?);
+        let (mut draft, mut reconciliation) = (draft.map_err(at(subject))?, self.start_selecting().await?);
         let mut is_selected = self.selection();
 
         loop {

@@ -8,6 +8,7 @@ use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 
 use super::error::{RestoreError, at};
+use super::incomplete::Incomplete;
 use super::request::{Filter, Overrides};
 use super::survey::{Question, Survey};
 use super::syntax::Syntax;
@@ -90,6 +91,7 @@ impl ScheduledScope {
 pub(super) struct Comparison {
     pub(super) survey: Survey,
     pub(super) totals: Totals,
+    pub(super) incomplete: Incomplete,
     /// The messages that only the consumer has, each with its aggregate type if an inbox still has that.
     pub(super) unknown: BTreeMap<MessageId, Option<String>>,
     /// By event type: the absent messages that the inbox may have discarded before it took that type.
@@ -207,11 +209,15 @@ impl Link {
 
         let mut unknown = BTreeMap::new();
         let mut once_discarded = BTreeMap::<_, u64>::new();
+        let mut incomplete = Incomplete::default();
         let mut observe = |observation: Observation<'_>| {
             let Observation { message, standing } = observation;
             let is_lost = matches!(standing, MessageStanding::Absent { is_owed: false, .. });
             if is_lost && discards.includes(message) && !survey.expectation().intent(message).is_excluded() {
                 *once_discarded.entry(unversioned(&message.event_type).to_owned()).or_default() += 1;
+            }
+            if survey.may_need_backfill(observation) {
+                incomplete.add(&message.aggregate_id);
             }
             survey.add(observation);
         };
@@ -221,7 +227,7 @@ impl Link {
         }
 
         let totals = reconciliation.finish().await.map_err(|error| self.failed(&error))?;
-        Ok(Comparison { survey, totals, unknown, once_discarded })
+        Ok(Comparison { survey, totals, incomplete, unknown, once_discarded })
     }
 
     /// What the errors of a reconciliation call the settings of this command.

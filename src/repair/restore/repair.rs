@@ -284,7 +284,7 @@ async fn plan_backfill(link: Link, inbox: &Local, stop: &CancellationToken) -> R
 }
 
 async fn count_selected(backfill: &Backfill, stop: &CancellationToken) -> Result<u64, RestoreError> {
-    let (mut reconciliation, mut is_selected) = (backfill.link.start().await?, backfill.selection());
+    let (mut reconciliation, mut is_selected) = (backfill.start_selecting().await?, backfill.selection());
     let mut count = 0;
     while backfill.link.step(&mut reconciliation, stop, |it| count += u64::from(is_selected(it))).await? {}
     Ok(count)
@@ -356,7 +356,7 @@ async fn first_missing(backfill: &Backfill, stop: &CancellationToken) -> Result<
     let mut differences: Vec<Difference> = Vec::new();
     let mut room = MAX_LISTED.min(backfill.report.missing as usize);
     let (survey, mut is_selected) = (&backfill.comparison.survey, backfill.selection());
-    let mut reconciliation = backfill.link.start().await?;
+    let mut reconciliation = backfill.start_selecting().await?;
 
     while room > 0 {
         let list = |observation: Observation<'_>| {

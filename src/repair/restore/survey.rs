@@ -231,6 +231,16 @@ impl Survey {
             || message.done_at.is_some() && self.waits.get(message).is_some()
     }
 
+    /// Whether a backfill could have to store it, whatever the rest of the comparison shows.
+    pub(super) fn may_need_backfill(&self, Observation { message, standing }: Observation<'_>) -> bool {
+        let is_lacking = match standing {
+            MessageStanding::Absent { .. } | MessageStanding::Held | MessageStanding::LostBehindHeld => true,
+            MessageStanding::Unsent => self.may_be_lost(message),
+            _ => false,
+        };
+        is_lacking && !self.stream(message).intent.is_excluded()
+    }
+
     /// Whether an unfinished message can become done without reaching the consumer again. A direct route
     /// repeats every message that is not in flight, whereas a queue may drop it as a duplicate.
     fn may_have_arrived(&self, message: &Written) -> bool {
