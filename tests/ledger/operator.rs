@@ -17,7 +17,6 @@ pub(crate) async fn resolve_gates(system: &System, gates: &mut Gates) -> Infalli
             for (id, entry, cause) in database.gates().await.unwrap_or_default() {
                 let command: &[&str] = match (cause.starts_with("RefusedButRecorded"), database.has(entry).await) {
                     // The injected mistakes commit nothing.
-                    (false, _) if cause.contains("NotApplied") => &["retry", "--override=NotApplied"],
                     (false, _) if cause.starts_with("TransactionEnded") => &["retry", "--override=TransactionEnded"],
                     (false, _) => &["retry"],
                     (true, Ok(false)) => &["retry", "--apply-again"],
@@ -28,9 +27,18 @@ pub(crate) async fn resolve_gates(system: &System, gates: &mut Gates) -> Infalli
                 if !seen.iter().any(|(_, known)| *known == cause) {
                     seen.push((entry, cause));
                 }
-                if let Err(error) =
-                    database.run(&[command, &[&format!("{prefix}{id}"), "--reason=chaos"]].concat()).await
-                {
+                let message = format!("{prefix}{id}");
+                let run =
+                    async |command: &[&str]| database.run(&[command, &[&message, "--reason=chaos"]].concat()).await;
+
+                // The last error need not name this kind, since a later try can have failed otherwise.
+                let result = match run(command).await {
+                    Err(refusal) if refusal.contains("--override NotApplied") => {
+                        run(&["retry", "--override=NotApplied"]).await
+                    }
+                    result => result,
+                };
+                if let Err(error) = result {
                     println!("{}", error.trim_end());
                 }
             }
