@@ -79,6 +79,7 @@ async fn no_repair_stores_a_message_that_has_overtaken_an_unsent_one() {
 
         let ran = pair.reconcile(repair);
 
+        assert_eq!(ran.code, 1, "{ran}");
         assert_eq!(stored(&pair, "b").await, [2], "{ran}");
     }
 }
