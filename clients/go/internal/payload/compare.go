@@ -66,6 +66,9 @@ func (c *comparer) compare(sent, got reflect.Value, path string) error {
 	case reflect.Pointer:
 		return c.pointer(sent, got, path)
 	case reflect.Interface:
+		if sent.Type() == reflect.TypeFor[any]() {
+			return c.untyped(sent.Interface(), got.Interface(), path)
+		}
 		return c.dynamic(sent, got, path)
 	case reflect.Struct:
 		return c.structure(sent, got, path)
@@ -90,6 +93,53 @@ func (c *comparer) pointer(sent, got reflect.Value, path string) error {
 	}
 	c.visited[pair] = true
 	return c.compare(sent.Elem(), got.Elem(), path)
+}
+
+// untyped is [comparer.dynamic] without reflection for the values of parsed JSON, which are the usual ones.
+func (c *comparer) untyped(sent, got any, path string) error {
+	switch sent := sent.(type) {
+	case string, bool, json.Number:
+		if sent == got {
+			return nil
+		}
+	case int, int64, float64:
+		if written, err := json.Marshal(sent); err == nil && got == json.Number(written) {
+			return nil
+		}
+	case []any:
+		if got, isList := got.([]any); isList && len(sent) == len(got) {
+			return c.untypedItems(sent, got, path)
+		}
+	case map[string]any:
+		if got, isObject := got.(map[string]any); isObject {
+			return c.untypedEntries(sent, got, path)
+		}
+	}
+	return c.dynamic(reflect.ValueOf(new(sent)).Elem(), reflect.ValueOf(new(got)).Elem(), path)
+}
+
+func (c *comparer) untypedItems(sent, got []any, path string) error {
+	for i := range sent {
+		if err := c.untyped(sent[i], got[i], path+"["+strconv.Itoa(i)+"]"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *comparer) untypedEntries(sent, got map[string]any, path string) error {
+	// The keys of a map are data, so the path omits them.
+	itemPath := path + ".*"
+	for key, item := range sent {
+		other, isPresent := got[key]
+		if !isPresent {
+			return changed(path)
+		}
+		if err := c.untyped(item, other, itemPath); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // dynamic compares the contents of two interfaces.

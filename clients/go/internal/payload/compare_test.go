@@ -150,7 +150,7 @@ func TestAnyWarnsOfALostTypeAndFindsALostValue(t *testing.T) {
 		{encoded(one[any]{*big.NewInt(1)}), "error: payload.v would be written as {}"},
 		{encoded([]any{0.1, &cents, "a", true, nil, (*item)(nil)}), `[0.1,9007199254740993,"a",true,null,null]`},
 		{encoded([]any{[]string{"a"}, []int(nil), map[string]int{"a": 1}}), `[["a"],null,{"a":1}]`},
-		{encoded(one[any]{json.RawMessage(`{"b": 1, "a": 2}`)}), `{"v":{"a":2,"b":1}}`},
+		{encoded(one[any]{json.RawMessage(`{"b": 1, "a": 2}`)}), `{"v":{"b":1,"a":2}}`},
 	}.check(t)
 }
 
@@ -176,7 +176,7 @@ func TestSameMeaningIsAccepted(t *testing.T) {
 		{encoded(one[*pgtype.Text]{&pgtype.Text{}}), `{"v":null}`},
 		{encoded(sql.NullTime{Time: noon, Valid: true}), `{"Time":"2026`},
 		{encoded(one[json.RawMessage]{}), `{"v":null}`},
-		{encoded(json.RawMessage(`{"b": 1, "a": "<"}`)), `{"a":"\u003c","b":1}`},
+		{encoded(json.RawMessage(`{"b": 1, "a": "<"}`)), `{"b":1,"a":"\u003c"}`},
 	}.check(t)
 }
 

@@ -54,27 +54,20 @@ func marshal(value reflect.Value, path string) ([]byte, error) {
 	if err != nil {
 		return nil, marshalError(err)
 	}
-	if !isUTF8(value) || !utf8.Valid(data) {
+	isReplaced := bytes.Contains(data, []byte("\uFFFD")) || bytes.Contains(data, []byte(`\ufffd`))
+	if isReplaced && !isUTF8(value) || !utf8.Valid(data) {
 		return nil, errors.New("a string in the payload is not UTF-8: put binary data into a []byte field")
 	}
-	var tree any
-	if err := unmarshal(data, &tree); err != nil {
-		return nil, unmarshalError(err, data, reflect.TypeFor[any](), path)
-	}
-	if tree, err = (checker{fillsNil: true}).check(tree, value.Type(), path); err != nil {
-		return nil, err
-	}
-	return json.Marshal(tree)
+	return checker{fillsNil: true}.check(data, value.Type(), path)
 }
 
 // decode fills in as much as it can, also if it fails.
 func decode(data []byte, pointer reflect.Value, path string) error {
-	var tree any
-	if unmarshal(data, &tree) != nil {
+	failure := unmarshal(data, pointer.Interface())
+	if failure != nil && !json.Valid(data) {
 		return errors.New("it is not JSON")
 	}
-	failure := unmarshal(data, pointer.Interface())
-	if _, err := (checker{triesFormats: failure != nil}).check(tree, pointer.Type().Elem(), path); err != nil {
+	if _, err := (checker{triesFormats: failure != nil}).check(data, pointer.Type().Elem(), path); err != nil {
 		return err
 	}
 	if failure != nil {

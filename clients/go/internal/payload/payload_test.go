@@ -178,8 +178,8 @@ func TestEmbedOptionPromotesMembers(t *testing.T) {
 
 func TestOptionalFieldsMayBeAbsent(t *testing.T) {
 	cases{
-		{decoded[optional](`{"unknown": 1}`), `{"Any":null,"Pointer":null}`},
-		{decoded[optional](`{"pointer": null, "empty": null, "zero": null}`), `{"Any":null,"Pointer":null}`},
+		{decoded[optional](`{"unknown": 1}`), `{"Pointer":null,"Any":null}`},
+		{decoded[optional](`{"pointer": null, "empty": null, "zero": null}`), `{"Pointer":null,"Any":null}`},
 		{decoded[shadowing](`{}`), `{"cents":null}`},
 		{decoded[one[json.RawMessage]](`{"v": null}`), `{"v":null}`},
 		{decoded[one[pgtype.Text]](`{"v": null}`), `{"v":null}`},
@@ -205,6 +205,7 @@ func TestNilCollectionsAreEmpty(t *testing.T) {
 		{encoded(one[[]byte]{}), `{"v":""}`},
 		{encoded([]one[map[string]int]{{}}), `[{"v":{}}]`},
 		{encoded(one[*[]int]{}), `{"v":null}`},
+		{encoded([][]string{nil, {"null"}, nil, nil}), `[[],["null"],[],[]]`},
 	}.check(t)
 }
 
