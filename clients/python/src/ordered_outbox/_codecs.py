@@ -108,8 +108,15 @@ class DataclassCodec(JsonCodec):
         return _json.dumps(payload)
 
     def _validate(self, body: str) -> Any:
-        exact = _json.loads(body, _json.marked_number)
-        return _json.without_digits(self._validator.validate_python(exact, strict=False), Decimal)
+        has_fractions = False
+
+        def parse_number(text: str) -> _json.Digits | Decimal:
+            nonlocal has_fractions
+            has_fractions = True
+            return _json.marked_number(text)
+
+        payload = self._validator.validate_python(_json.loads(body, parse_number), strict=False)
+        return _json.without_digits(payload, Decimal) if has_fractions else payload
 
 
 class PydanticCodec(JsonCodec):
@@ -118,7 +125,7 @@ class PydanticCodec(JsonCodec):
     def _dump(self, payload: BaseModel) -> str:
         try:
             # Pydantic would write NaN as null.
-            _json.require_finite(payload.model_dump(warnings=False))
+            _json.require_finite([payload.model_dump(warnings=False)])
             return payload.model_dump_json(by_alias=True, round_trip=True, warnings=False)
         except ValueError as error:
             raise PayloadError(f"Pydantic cannot serialize the payload: {type(error).__name__}") from None

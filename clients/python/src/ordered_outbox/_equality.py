@@ -7,6 +7,7 @@ from contextlib import suppress
 from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum
+from functools import lru_cache
 from typing import Any
 
 from pydantic import BaseModel, RootModel
@@ -25,8 +26,7 @@ def changed_field(sent: object, received: object) -> str | None:
 
 
 def difference(sent: Any, received: Any, path: str) -> str | None:
-    # Most values are plain, and the checks below cost more than their comparison.
-    if type(sent) in _PLAIN and type(sent) is type(received) and sent == received:
+    if _is_identical(sent, received):
         return None
 
     if isinstance(sent, RootModel) != isinstance(received, RootModel):
@@ -44,6 +44,26 @@ def difference(sent: Any, received: Any, path: str) -> str | None:
     if isinstance(sent, Enum) != isinstance(received, Enum):
         return difference(_enum_value(sent), _enum_value(received), path)
     return None if _is_same(sent, received) else path
+
+
+def _is_identical(sent: Any, received: Any) -> bool:
+    """Whether both have the same types and values throughout. Most do, and this costs a fraction of the full check."""
+    cls, other = sent.__class__, received.__class__
+    if cls is not other:
+        return False
+    if cls in _PLAIN:
+        return bool(sent == received)
+    if cls is list:
+        return len(sent) == len(received) and all(map(_is_identical, sent, received, strict=True))
+    if cls is dict:
+        return sent.keys() == received.keys() and all(
+            map(_is_identical, sent.values(), map(received.get, sent), strict=True)
+        )
+
+    names = _field_names_of(cls)
+    if not names or isinstance(sent, Mapping) or getattr(sent, "__pydantic_extra__", None):
+        return False
+    return all(_is_identical(getattr(sent, name, None), getattr(received, name, None)) for name in names)
 
 
 def _in_members(sent: Any, received: Any, path: str) -> str | None:
@@ -68,13 +88,19 @@ def members_of(value: object) -> Mapping[Any, Any] | None:
     return None
 
 
-def field_names(value: object) -> list[str]:
+def field_names(value: object) -> tuple[str, ...]:
     """Without those that the class itself excludes."""
-    if isinstance(value, BaseModel):
-        return [name for name, field in type(value).model_fields.items() if not field.exclude]
-    return (
-        [field.name for field in dataclasses.fields(value) if field.compare] if dataclasses.is_dataclass(value) else []
-    )
+    cls: type = type(value)
+    return _field_names_of(cls)
+
+
+@lru_cache(maxsize=1024)
+def _field_names_of(cls: type) -> tuple[str, ...]:
+    if issubclass(cls, BaseModel):
+        return tuple(name for name, field in cls.model_fields.items() if not field.exclude)
+    if dataclasses.is_dataclass(cls):
+        return tuple(field.name for field in dataclasses.fields(cls) if field.compare)
+    return ()
 
 
 def pydantic_fields(value: object) -> Mapping[Any, FieldInfo]:

@@ -4,7 +4,7 @@ import dataclasses
 import json
 import operator
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import date
 from decimal import Decimal
 from enum import Enum
@@ -85,14 +85,18 @@ def loads(text: str, parse_float: Callable[[str], object] = Decimal) -> Any:
 
 def dumps(value: object) -> str:
     """Unlike `json.dumps`, this can write a Decimal as a number."""
+    if type(value) is int:
+        # For a number, `json.dumps` sets up a whole encoder.
+        return repr(value)
+
     match value:
         case Enum():
             return dumps(value.value)
-        case float() | Decimal():
-            require_finite(value)
-            return str(value)
-        case None | int() | str():
+        case str() | int() | None:
             return json.dumps(value)
+        case float() | Decimal():
+            require_finite([value])
+            return str(value)
         case UUID():
             return json.dumps(str(value))
         case date():
@@ -108,12 +112,15 @@ def dumps(value: object) -> str:
     raise PayloadError(f"the payload has a value of the type {type(value).__name__}, which has no JSON form")
 
 
-def require_finite(value: object) -> None:
-    match value:
-        case float() | Decimal() if not Decimal(value).is_finite():
-            raise PayloadError("the payload has NaN or an infinity, which JSON cannot represent")
-        case Mapping():
-            require_finite(list(value.values()))
-        case list() | tuple() | set() | frozenset():
-            for item in value:
-                require_finite(item)
+def require_finite(values: Iterable[object]) -> None:
+    for value in values:
+        # The commonest types come first, since the test for a Mapping is slow.
+        match value:
+            case str() | int() | None:
+                pass
+            case float() | Decimal() if not Decimal(value).is_finite():
+                raise PayloadError("the payload has NaN or an infinity, which JSON cannot represent")
+            case list() | tuple() | set() | frozenset():
+                require_finite(value)
+            case dict() | Mapping():
+                require_finite(value.values())
