@@ -23,12 +23,14 @@ export function nameOf(path: Path): string {
     return ["payload", ...path.map(String)].join(".");
 }
 
-/** Every value of parsed JSON that the schema's output has a place for, with what is in that place. */
-export function* pairs(json: unknown, output: unknown, path: Path = []): Generator<[Path, unknown, unknown]> {
-    yield [path, json, output];
-    if (!isObject(json) || !isObject(output)) return;
-    for (const [key, value] of Array.isArray(json) ? json.entries() : Object.entries(json)) {
-        yield* pairs(value, output[key], [...path, key]);
+/** Each value of parsed JSON whose place in the schema's output holds something else, and what that is. */
+export function* conversions(json: unknown, output: unknown, path: Path = []): Generator<[Path, unknown, unknown]> {
+    if (!isObject(json) || !isObject(output)) {
+        if (json !== output) yield [path, json, output];
+        return;
+    }
+    for (const key of Array.isArray(json) ? json.keys() : Object.keys(json)) {
+        if (json[key] !== output[key]) yield* conversions(json[key], output[key], [...path, key]);
     }
 }
 

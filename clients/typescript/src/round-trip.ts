@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import { parse, stringify } from "./json.js";
-import { isObject, nameOf, type Path, pairs, samples, valueAt, withValueAt } from "./path.js";
+import { conversions, isObject, nameOf, type Path, samples, valueAt, withValueAt } from "./path.js";
 import { decode, probe } from "./payload.js";
 
 const MAX_SPOILED_READS = 100;
@@ -34,7 +34,7 @@ export async function lossProblem(
         }
     }
 
-    const stripped = [...pairs(decoded.input, decoded.value)].filter(([, , read]) => read === undefined);
+    const stripped = [...conversions(decoded.input, decoded.value)].filter(([, , read]) => read === undefined);
     for (const path of samples(stripped.map(([path]) => path))) {
         if (await isKeptByLaterAlternative(schema, decoded.input, path)) {
             return `would lose ${nameOf(path)} to an earlier alternative of a union: add a discriminator`;
@@ -79,7 +79,7 @@ function isLostUnasked(payload: unknown, sent: unknown, output: unknown, path: P
 /** Finds a null that the schema has coerced to a value, or an integer that it has rounded. */
 async function coercion(schema: StandardSchemaV1, input: unknown, output: unknown): Promise<string | undefined> {
     const suspects: Path[] = [];
-    for (const [path, sent, read] of pairs(input, output)) {
+    for (const [path, sent, read] of conversions(input, output)) {
         if (typeof sent === "bigint" && read === Number(sent) && !(Number.isFinite(read) && BigInt(read) === sent)) {
             return `has an integer at ${nameOf(path)} that its schema rounds: declare a bigint`;
         }
