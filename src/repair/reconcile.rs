@@ -20,9 +20,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use futures::future::OptionFuture;
 
-use self::candidates::Candidates;
+use self::candidates::{Candidate, Candidates};
 #[cfg(feature = "cli")]
 use self::histories::HistoryScan;
 use self::holds::Holds;
@@ -223,12 +222,12 @@ impl Reconciliation {
             observe(Observation { message, standing: MessageStanding::Discarded });
         }
         let candidates = Box::pin(self.candidates.select(&self.sides, batch, &mut self.tally.totals)).await?;
-        let messages = candidates.iter().map(|c| (c.aggregate_id.as_str(), c.id, c.aggregate_type.as_str())).collect();
-        let looking_up = Box::pin(consumer::states(&self.sides.consumer, &self.sides.subject, messages));
-        let reading_ahead =
-            OptionFuture::from(self.scans.last_mut().map(|scan| Box::pin(scan.read_ahead(&self.sides))));
-        let (states, read_ahead) = tokio::join!(looking_up, reading_ahead);
-        read_ahead.transpose()?;
+        let wanted: Vec<_> = candidates.iter().map(Candidate::wanted).collect();
+        let lookup = Box::pin(consumer::states(&self.sides.consumer, &self.sides.subject, &wanted));
+        let states = match self.scans.last_mut() {
+            Some(scan) => Box::pin(scan.read_beside(&self.sides, lookup)).await?,
+            None => lookup.await,
+        };
         let mut messages: Vec<_> = candidates.into_iter().zip(states.map_err(ReconcileError::Consumer)?).collect();
         candidates::exempt_erased(&self.sides, &mut messages).await.map_err(ReconcileError::Producer)?;
         candidates::exempt_replayed(&self.sides, &mut messages).await.map_err(ReconcileError::Producer)?;

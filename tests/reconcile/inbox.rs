@@ -64,6 +64,47 @@ async fn a_message_is_unapplied_only_where_handlers_record() {
     pair.expect("", &["unapplied a [2]"]);
 }
 
+const APPLY_ALL: &str = "SELECT outbox_apply((SELECT source FROM outbox_identity) || '-' || id) FROM outbox";
+
+#[tokio::test]
+async fn a_gate_differs_although_its_handler_has_committed() {
+    let pair = Pair::inbox().await;
+    pair.send("a", [1]).await;
+    pair.receive("shop", "a", [1]).await;
+    sql(&pair.consumer, APPLY_ALL).await;
+
+    test_support::kill(&pair.consumer, |_| "timed out".to_owned()).await;
+
+    pair.expect("", &["gated a [1]"]);
+}
+
+#[tokio::test]
+async fn a_conflicting_copy_of_an_applied_message_is_gated() {
+    let pair = Pair::inbox().await;
+    pair.send("a", [1]).await;
+    pair.receive("shop", "a", [1]).await;
+    sql(&pair.consumer, APPLY_ALL).await;
+    pair.at_consumer("run --drain --to stdout");
+
+    sql(&pair.consumer, "UPDATE outbox_received SET digest = 'other'").await;
+    pair.receive("shop", "a", [1]).await;
+
+    pair.expect("", &["gated a [1]"]);
+}
+
+#[tokio::test]
+async fn an_applied_message_of_another_source_does_not_hide_a_loss() {
+    let pair = Pair::inbox().await;
+    pair.send("a", [1]).await;
+    pair.send("b", [2]).await;
+    pair.receive("shop", "a", [1]).await;
+    pair.receive("other", "b", [2]).await;
+    sql(&pair.consumer, APPLY_ALL).await;
+    pair.at_consumer("run --drain --to stdout");
+
+    pair.expect("", &["missing b [2]"]);
+}
+
 #[tokio::test]
 async fn a_refused_message_differs_until_it_is_resolved() {
     let pair = Pair::inbox().await;

@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 
 use super::ReconcileError;
 use super::absent::{self, Absence};
-use super::consumer::{Lookup, Record, State};
+use super::consumer::{Lookup, Record, State, Wanted};
 use super::discarded::PastDiscards;
 use super::producer;
 use super::producer::Written;
@@ -44,6 +44,14 @@ pub(super) struct Candidate {
     pub(super) is_awaited: bool,
     /// `None` if only the consumer has it.
     pub(super) written: Option<Written>,
+}
+
+impl Candidate {
+    pub(super) fn wanted(&self) -> Wanted<'_> {
+        let Self { aggregate_id, id, aggregate_type, origin, .. } = self;
+        // See `exempt_replayed`.
+        Wanted { aggregate_id, id: *id, aggregate_type, needs_versions: *origin == Origin::Unknown }
+    }
 }
 
 #[derive(Debug)]

@@ -60,9 +60,19 @@ pub(crate) enum State {
     LegacyMark,
 }
 
+/// A message to look up.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) aggregate_id: &'a str,
+    pub(super) id: MessageId,
+    pub(super) aggregate_type: &'a str,
+    /// If not, its [`Lookup::versions`] may be left out.
+    pub(super) needs_versions: bool,
+}
+
 pub(crate) struct Lookup {
     pub(crate) state: State,
-    /// Another source with a record of the same aggregate and id.
+    /// Another source with a record of the same aggregate and id. It may be left out for an applied message.
     pub(crate) other_source: Option<String>,
     /// If it has a cause: the ids of its first version and of all replays, including its own.
     pub(crate) versions: Vec<MessageId>,
@@ -145,20 +155,21 @@ pub(super) async fn records_after(
     page.map_err(failed("read records"))
 }
 
-/// One result per aggregate id, message id and aggregate type, in order.
+/// One result per message, in order.
 pub(super) async fn states(
     store: &Store,
     subject: &Subject,
-    messages: Vec<(&str, MessageId, &str)>,
+    messages: &[Wanted<'_>],
 ) -> Result<Vec<Lookup>, StoreError> {
     if messages.is_empty() {
         return Ok(Vec::new());
     }
 
-    let (aggregates, ids, types): (Vec<_>, Vec<_>, Vec<_>) = messages.into_iter().collect();
+    let (aggregates, ids, types): (Vec<_>, Vec<_>, Vec<_>) =
+        messages.iter().map(|it| (it.aggregate_id, it.id, it.aggregate_type)).collect();
     let database = server::read_only(store);
     let states = match subject.table {
-        Table::Inbox => return inbox_states(store, subject, &aggregates, &ids).await,
+        Table::Inbox => return inbox_states(store, subject, messages).await,
         Table::Marks => {
             sqlx::query_file_as!(
                 Lookup,
@@ -183,13 +194,39 @@ pub(super) async fn states(
     states.map_err(failed("look up records"))
 }
 
-async fn inbox_states(
+/// Nearly all messages are applied, which a cheap statement shows. It examines only the others.
+async fn inbox_states(store: &Store, subject: &Subject, messages: &[Wanted<'_>]) -> Result<Vec<Lookup>, StoreError> {
+    let (aggregates, ids): (Vec<_>, Vec<_>) = messages.iter().map(|it| (it.aggregate_id, it.id)).unzip();
+    let query = sqlx::query_file_scalar!(
+        "src/repair/reconcile/sql/inbox_applied.sql",
+        &aggregates as &[&str],
+        &ids,
+        subject.source
+    );
+    let are_applied = query.fetch_one(server::read_only(store)).await.map_err(failed("look up applied messages"))?;
+
+    let (places, others): (Vec<_>, Vec<Wanted<'_>>) =
+        messages.iter().copied().enumerate().filter(|(place, it)| !are_applied[*place] || it.needs_versions).unzip();
+
+    let applied = |_| Lookup { state: State::Applied, other_source: None, versions: Vec::new() };
+    let mut lookups: Vec<_> = messages.iter().map(applied).collect();
+    for (place, lookup) in places.into_iter().zip(examine(store, subject, &others).await?) {
+        lookups[place] = lookup;
+    }
+    Ok(lookups)
+}
+
+async fn examine(
     store: &Store,
     Subject { source, can_wait, .. }: &Subject,
-    aggregates: &[&str],
-    ids: &[MessageId],
+    messages: &[Wanted<'_>],
 ) -> Result<Vec<Lookup>, StoreError> {
-    let query = sqlx::query_file!("src/repair/reconcile/sql/inbox_states.sql", aggregates as &[&str], ids, source);
+    if messages.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let (aggregates, ids): (Vec<_>, Vec<_>) = messages.iter().map(|it| (it.aggregate_id, it.id)).unzip();
+    let query = sqlx::query_file!("src/repair/reconcile/sql/inbox_states.sql", &aggregates as &[&str], &ids, source);
     let rows = query.fetch_all(server::read_only(store)).await.map_err(failed("look up records"))?;
 
     // In this order, a gate whose wait ends meanwhile has no kind, and so counts as open too.

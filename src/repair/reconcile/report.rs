@@ -158,7 +158,7 @@ pub struct Totals {
     pub unapplied: u64,
     /// Received, and not handled yet, for example because it waits for its predecessor. Not a difference.
     pub waiting: u64,
-    /// Received, and skipped or dismissed by an operator. Not a difference.
+    /// Received, and skipped or dismissed by an operator, unless a handler has applied it. Not a difference.
     pub dismissed: u64,
     /// Messages without a verdict.
     pub not_compared: BTreeMap<Reason, u64>,

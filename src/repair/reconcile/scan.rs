@@ -112,7 +112,7 @@ impl Scan {
 
     /// Reads at most one page of each table, and merges as far as all of them reach.
     pub(super) async fn next(&mut self, sides: &Sides) -> Result<Batch, ReconcileError> {
-        self.read(sides).await?;
+        self.read_beside(sides, async {}).await?;
         let has_records = self.records.iter().any(|(_, pages)| !pages.rows.is_empty());
         let mut batch = Batch { has_records, ..Batch::default() };
         while !self.written.needs_page() && !self.records.iter().any(|(_, pages)| pages.needs_page()) {
@@ -140,19 +140,17 @@ impl Scan {
         }
     }
 
-    /// Reads the outbox's next page early, so that its database works while the consumer's does.
-    pub(super) async fn read_ahead(&mut self, sides: &Sides) -> Result<(), ReconcileError> {
-        if self.page_size < PAGE {
-            return Ok(());
-        }
-        self.written.read(sides, Range { only: self.aggregate.as_deref(), sides }, PAGE).await
-    }
-
-    async fn read(&mut self, sides: &Sides) -> Result<(), ReconcileError> {
+    /// Reads the next pages. `lookup` has the consumer's connection first, so that both databases work at once.
+    pub(super) async fn read_beside<T>(
+        &mut self,
+        sides: &Sides,
+        lookup: impl Future<Output = T>,
+    ) -> Result<T, ReconcileError> {
         let page_size = std::mem::replace(&mut self.page_size, PAGE);
         let range = Range { only: self.aggregate.as_deref(), sides };
 
         let records = async {
+            let looked_up = lookup.await;
             for (table, pages) in &mut self.records {
                 let Some(after) = pages.next_page() else { continue };
                 let page = consumer::records_after(&sides.consumer, *table, &sides.subject, after, page_size).await;
@@ -164,7 +162,7 @@ impl Scan {
                 self.has_other_sources |= page.iter().any(|record| record.id > 0 && !sides.subject.owns(record));
                 pages.rows.extend(page.into_iter().filter(|record| sides.subject.owns(record)));
             }
-            Ok(())
+            Ok(looked_up)
         };
 
         let (messages, records) = tokio::join!(self.written.read(sides, range, page_size), records);
