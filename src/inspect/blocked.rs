@@ -17,6 +17,8 @@ use serde::Serialize;
 use sqlx::types::Json;
 
 use super::gate_kinds::{KindCounts, gate_kinds};
+#[cfg(feature = "cli")]
+use super::gates::GateOrder;
 use super::gates::{self, GateFilter, MOST_COUNTED};
 use super::sample::SETTINGS;
 use super::withheld::Withheld;
@@ -288,6 +290,12 @@ impl<'a> Reader<'a> {
         with_gates: bool,
         keep: impl Fn(&Blocked) -> bool,
     ) -> Result<Vec<Blocked>, StoreError> {
+        let candidates = self.candidates(limit, with_gates).await?;
+        self.read_first(&candidates, usize::MAX, keep).await
+    }
+
+    /// The messages that may be blocked heads, by ascending id.
+    async fn candidates(&self, limit: i64, with_gates: bool) -> Result<Vec<MessageId>, StoreError> {
         let wide_hold = sqlx::query_file_scalar!("src/inspect/sql/wide_hold.sql").fetch_one(self.store.executor());
         let walks = wide_hold.await.map_err(failed("read holds"))? || self.unrouted.len() + self.down.len() > 0;
         let walked = if walks { limit.min(MAX_WALKED) } else { 0 };
@@ -299,9 +307,22 @@ impl<'a> Reader<'a> {
         candidates.extend(query.fetch_all(executor()).await.map_err(failed("search for scheduled heads"))?);
         candidates.sort_unstable();
         candidates.dedup();
+        Ok(candidates)
+    }
+
+    /// Reads candidates until it has at least `count` blocked heads that `keep` accepts.
+    async fn read_first(
+        &mut self,
+        candidates: &[MessageId],
+        count: usize,
+        keep: impl Fn(&Blocked) -> bool,
+    ) -> Result<Vec<Blocked>, StoreError> {
         let mut found = Vec::new();
         for ids in candidates.chunks(PAGE) {
             found.extend(self.read(ids).await?.into_iter().filter(|it| it.is_confirmed && keep(it)));
+            if found.len() >= count {
+                break;
+            }
         }
         Ok(found)
     }
@@ -324,6 +345,36 @@ pub(crate) async fn select(
     Reader::open(store).await?.scan(i64::MAX, true, |it| (it.is_head || include_behind) && it.matches(filter)).await
 }
 
+/// The first `count` blocked heads in that order, among those that `keep` accepts. Only the order `Widest` reads all
+/// heads, and counts what waits behind them.
+#[cfg(feature = "cli")]
+pub(crate) async fn first(
+    store: &Store,
+    order: GateOrder,
+    count: usize,
+    keep: impl Fn(&Blocked) -> bool,
+) -> Result<Vec<Blocked>, StoreError> {
+    let mut reader = Reader::open(store).await?;
+    let mut candidates = reader.candidates(i64::MAX, true).await?;
+    let keep = |head: &Blocked| head.is_head && keep(head);
+
+    let mut heads;
+    if let GateOrder::Widest(..) = order {
+        heads = reader.read_first(&candidates, usize::MAX, keep).await?;
+        count_waiting(store, &mut heads).await?;
+    } else {
+        candidates.retain(|id| order.key(0, *id) > order.begins_after());
+        candidates.sort_unstable_by_key(|id| order.key(0, *id));
+        heads = reader.read_first(&candidates, count, keep).await?;
+    }
+
+    let key = |head: &Blocked| order.key(head.waiting, head.seen.id);
+    heads.retain(|head| key(head) > order.begins_after());
+    heads.sort_unstable_by_key(key);
+    heads.truncate(count);
+    Ok(heads)
+}
+
 /// Everything that is blocked, so that a front end can group, filter and page without a query.
 pub(crate) struct Census {
     /// The blocked heads by ascending id, with the count of what waits behind each.
@@ -343,9 +394,10 @@ pub(crate) async fn census(store: &Store, limit: u32) -> Result<Census, StoreErr
 
 pub(crate) async fn count_waiting(store: &Store, heads: &mut [Blocked]) -> Result<(), StoreError> {
     for heads in heads.chunks_mut(PAGE) {
-        let waiting = gates::waiting(store, heads.iter().map(|head| head.seen.id).collect(), MOST_COUNTED).await?;
-        for head in heads {
-            head.waiting = waiting.get(&head.seen.id).map_or(0, |waiting| waiting.rows);
+        let seen: Vec<_> = heads.iter().map(|head| &head.seen).collect();
+        let counts = gates::count_waiting(store, &seen, MOST_COUNTED).await?;
+        for (head, count) in heads.iter_mut().zip(counts) {
+            head.waiting = count;
         }
     }
     Ok(())

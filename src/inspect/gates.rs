@@ -1,6 +1,6 @@
 //! Gates: the dead heads, why they died, and what waits behind them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -130,7 +130,7 @@ pub(crate) struct DeadHead {
 }
 
 /// The messages that wait behind one head.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(crate) struct Waiting {
     pub(crate) rows: i64,
     pub(crate) oldest_seconds: Option<f64>,
@@ -150,13 +150,12 @@ pub(crate) async fn gates(
     let mut first = BTreeMap::new();
     let mut after = 0;
     while let Some(heads) = dead_heads(store, filter, false, PAGE, &mut after).await? {
-        let counted = match order {
-            GateOrder::Widest(..) => waiting(store, ids(&heads), MOST_COUNTED).await?,
-            GateOrder::Newest(_) | GateOrder::Oldest(_) => HashMap::new(),
+        let counts = match order {
+            GateOrder::Widest(..) => count_waiting(store, &deaths_of(&heads), MOST_COUNTED).await?,
+            GateOrder::Newest(_) | GateOrder::Oldest(_) => vec![0; heads.len()],
         };
 
-        for head in heads {
-            let rows = counted.get(&head.death.id).map_or(0, |waiting| waiting.rows);
+        for (head, rows) in heads.into_iter().zip(counts) {
             let key = order.key(rows, head.death.id);
             if key > order.begins_after() {
                 first.insert(key, head);
@@ -168,8 +167,8 @@ pub(crate) async fn gates(
     }
 
     let heads: Vec<_> = first.into_values().collect();
-    let waiting = waiting(store, ids(&heads), i64::MAX).await?;
-    Ok(heads.into_iter().map(|head| head.with(&waiting)).collect())
+    let waiting = waiting(store, &deaths_of(&heads), i64::MAX).await?;
+    Ok(heads.into_iter().zip(waiting).map(|(head, waiting)| head.with(waiting)).collect())
 }
 
 /// The gates that match the filter, by ascending id, as a bulk action selects them.
@@ -236,28 +235,33 @@ pub(crate) async fn dead_heads(
     Ok(Some(heads.filter(|head| filter.takes(&head.fingerprint)).collect()))
 }
 
-/// The messages that wait behind each of these heads, counted up to `most` rows.
-pub(crate) async fn waiting(
-    store: &Store,
-    ids: Vec<MessageId>,
-    most: i64,
-) -> Result<HashMap<MessageId, Waiting>, StoreError> {
-    let rows = sqlx::query_file!("src/inspect/sql/gates_waiting.sql", &ids, most)
-        .fetch_all(store.executor())
-        .await
-        .map_err(failed("count messages behind gates"))?;
-    let waiting =
-        rows.into_iter().map(|row| (row.id, Waiting { rows: row.waiting, oldest_seconds: row.oldest_waiting_seconds }));
-    Ok(waiting.collect())
+/// How many messages wait behind each of these heads, up to `most`.
+pub(crate) async fn count_waiting(store: &Store, heads: &[&Death], most: i64) -> Result<Vec<i64>, StoreError> {
+    let (ids, aggregates) = columns(heads);
+    let query = sqlx::query_file_scalar!("src/inspect/sql/gates_waiting.sql", &ids, &aggregates as &[&str], most);
+    query.fetch_all(store.executor()).await.map_err(failed("count messages behind gates"))
 }
 
-pub(crate) fn ids(heads: &[DeadHead]) -> Vec<MessageId> {
-    heads.iter().map(|head| head.death.id).collect()
+/// Like [`count_waiting`], with the age of the first of them.
+pub(crate) async fn waiting(store: &Store, heads: &[&Death], most: i64) -> Result<Vec<Waiting>, StoreError> {
+    let counts = count_waiting(store, heads, most).await?;
+
+    let (ids, aggregates) = columns(heads);
+    let query = sqlx::query_file_scalar!("src/inspect/sql/gates_next_age.sql", &ids, &aggregates as &[&str]);
+    let ages = query.fetch_all(store.executor()).await.map_err(failed("read messages behind gates"))?;
+    Ok(counts.into_iter().zip(ages).map(|(rows, oldest_seconds)| Waiting { rows, oldest_seconds }).collect())
+}
+
+fn columns<'a>(heads: &[&'a Death]) -> (Vec<MessageId>, Vec<&'a str>) {
+    heads.iter().map(|head| (head.id, head.aggregate_id.as_str())).unzip()
+}
+
+fn deaths_of(heads: &[DeadHead]) -> Vec<&Death> {
+    heads.iter().map(|head| &head.death).collect()
 }
 
 impl DeadHead {
-    fn with(self, waiting: &HashMap<MessageId, Waiting>) -> Gate {
-        let waiting = waiting.get(&self.death.id).copied().unwrap_or_default();
+    fn with(self, waiting: Waiting) -> Gate {
         Gate {
             id: self.death.id,
             aggregate_type: self.aggregate_type,

@@ -418,6 +418,24 @@ async fn every_sort_order_has_pages() {
     assert_eq!(shop.run("blocked --sort widest --after 2", "").code, 2);
 }
 
+#[tokio::test]
+async fn a_page_is_filled_from_behind_thousands_of_gates_that_do_not_match() {
+    let database = Database::on(Postgres::Latest).await;
+    let shop = Shop { store: database.store().await, database };
+    let gates = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, died_at, newest_at_death, last_error)
+                 SELECT 'order', 'order-' || n, CASE WHEN n % 1200 = 0 THEN 'Paid' ELSE 'Placed' END, '{}', 'dead', now(), 0, 'refused'
+                 FROM generate_series(1, 3600) AS n";
+    execute(&shop.store, gates).await;
+
+    for (sort, expected) in [("oldest", ["order-1200", "order-2400"]), ("newest", ["order-3600", "order-2400"])] {
+        let page = shop.ok(&format!("blocked --event-type Paid --sort {sort} --limit 2"));
+
+        let heads = page["blocked"].as_array().unwrap();
+        assert_eq!(heads.iter().map(|head| &head["aggregate_id"]).collect::<Vec<_>>(), expected);
+        assert_eq!(page["next_after"], heads[1]["id"]);
+    }
+}
+
 #[test]
 fn a_page_that_cannot_exist_is_bad_usage() {
     for (options, problem) in [

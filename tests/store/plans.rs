@@ -368,10 +368,20 @@ const PEOPLES: &[Guard] = &[
         name: "gates_waiting",
         sql: include_str!("../../src/inspect/sql/gates_waiting.sql"),
         // few enough for what waits behind each to be sorted, all together
-        arguments: "GATES[1:20], 100",
+        arguments: "GATES[1:20], KEYS[1:20], 100",
         given: GATED_HEADS,
         leads: "outbox_unfinished",
-        others: &["outbox_pkey"],
+        others: &[],
+        rows: 2_100,
+        buffers: 45_000,
+    },
+    Guard {
+        name: "gates_next_age",
+        sql: include_str!("../../src/inspect/sql/gates_next_age.sql"),
+        arguments: "GATES[1:20], KEYS[1:20]",
+        given: GATED_HEADS,
+        leads: "outbox_unfinished",
+        others: &[],
         rows: 2_100,
         buffers: 45_000,
     },
@@ -554,6 +564,13 @@ impl Guard {
             .map(|(ids, versions)| [ids, versions])
             .unwrap();
             arguments = arguments.replace("LEASES", &format!("'{ids}', '{versions}'"));
+        }
+        if arguments.contains("KEYS") {
+            let of_gates =
+                format!("SELECT (SELECT aggregate_id FROM outbox WHERE id = gate) FROM unnest({GATES}) AS gate");
+            let keys = sqlx::query_scalar(AssertSqlSafe(format!("SELECT ARRAY({of_gates})::text")));
+            let keys: String = keys.fetch_one(&mut *tx).await.unwrap();
+            arguments = arguments.replace("KEYS", &format!("('{keys}'::text[])"));
         }
         if arguments.contains("GATES") {
             let gates = AssertSqlSafe(format!("SELECT ({GATES})::text"));

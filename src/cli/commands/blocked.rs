@@ -165,12 +165,17 @@ async fn print(
     } else {
         "no blocked aggregate matches: `outbox blocked` lists all".to_owned()
     };
-    let mut found = args.filter.heads(&store, &filter, false).await?;
+    let limit = usize::from(args.limit);
+    let mut found = if args.by_cause {
+        args.filter.heads(&store, &filter, false).await?
+    } else {
+        // One more shows whether there is a next page.
+        args.filter.first_heads(&store, &filter, order, limit + 1).await?
+    };
     let warning = if found.is_empty() { args.filter.unknown_cause(&store).await? } else { None };
-    if args.by_cause || args.sort == Sort::Widest {
-        blocked::count_waiting(&store, &mut found).await?;
-    }
+
     if args.by_cause {
+        blocked::count_waiting(&store, &mut found).await?;
         let causes: Vec<_> = blocked::group(&found).into_iter().map(CauseCount::of).collect();
         let sample_ids: Vec<_> = causes.iter().map(|cause| cause.sample_id).collect();
         let samples = rows_by_id(&store, &sample_ids).await?;
@@ -190,16 +195,17 @@ async fn print(
         });
     }
 
-    let next_after = keep_page(&mut found, order, args.limit.into());
+    let next_after = keep_page(&mut found, order, limit);
     let ids: Vec<_> = found.iter().map(|head| head.seen.id).collect();
     // A hold or an outage can block the whole table, so only the backlog of gates is counted in full.
     let max_counted = if args.filter.only_dead() { i64::MAX } else { MOST_COUNTED };
-    let waiting = gates::waiting(&store, ids.clone(), max_counted).await?;
+    let seen: Vec<_> = found.iter().map(|head| &head.seen).collect();
+    let waiting = gates::waiting(&store, &seen, max_counted).await?;
     let rows = rows_by_id(&store, &ids).await?;
     let receipts = inbox::receipts(&store, &ids).await?;
     let calls = calls::of(&store, &ids).await?;
-    let detailed = |(it, id)| head(it, rows.get(id), waiting.get(id), calls.get(id).copied());
-    let heads: Vec<_> = found.iter().zip(&ids).map(detailed).collect();
+    let detailed = |((it, id), waiting)| head(it, rows.get(id), waiting, calls.get(id).copied());
+    let heads: Vec<_> = found.iter().zip(&ids).zip(waiting).map(detailed).collect();
     let blocked = heads.iter().map(|head| WithReceipt { message: head, received: receipts.get(&head.id) }).collect();
 
     let aggregates = heads.iter().map(|head| head.aggregate_id).chain(filter.aggregate.as_deref());
@@ -229,11 +235,8 @@ fn id_or_cursor(text: &str) -> Result<Cursor, String> {
     text.parse().map(|id: MessageId| Cursor { waiting: None, id: id.max(-1) }).or_else(|_| cursor(text))
 }
 
-/// Reduces the heads to one sorted page. Returns the cursor of the next page, if there is one.
+/// Reduces the sorted heads to one page. Returns the cursor of the next page, if there is one.
 fn keep_page(heads: &mut Vec<Blocked>, order: GateOrder, limit: usize) -> Option<Cursor> {
-    let key = |head: &Blocked| order.key(head.waiting, head.seen.id);
-    heads.retain(|head| key(head) > order.begins_after());
-    heads.sort_unstable_by_key(key);
     let has_more = heads.len() > limit;
     heads.truncate(limit);
     heads.last().filter(|_| has_more).map(|last| Cursor::after(order, last.waiting, last.seen.id))
@@ -264,7 +267,7 @@ fn detailed<'a>(
     with_details.collect()
 }
 
-fn head<'a>(head: &'a Blocked, row: Option<&'a Row>, waiting: Option<&Waiting>, call: Option<CallState>) -> Head<'a> {
+fn head<'a>(head: &'a Blocked, row: Option<&'a Row>, waiting: Waiting, call: Option<CallState>) -> Head<'a> {
     Head {
         id: head.seen.id,
         aggregate_type: &head.aggregate_type,
@@ -277,8 +280,8 @@ fn head<'a>(head: &'a Blocked, row: Option<&'a Row>, waiting: Option<&Waiting>, 
         created_at: head.created_at,
         age_seconds: head.age_seconds,
         scheduled_for: head.scheduled_for,
-        waiting: waiting.map_or(0, |waiting| waiting.rows),
-        oldest_waiting_seconds: waiting.and_then(|waiting| waiting.oldest_seconds),
+        waiting: waiting.rows,
+        oldest_waiting_seconds: waiting.oldest_seconds,
         attempts: row.map(|row| row.attempts),
         last_error: row.and_then(|row| row.last_error.as_deref()),
         call,

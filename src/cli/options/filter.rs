@@ -65,8 +65,23 @@ impl FilterArgs {
         include_behind: bool,
     ) -> Result<Vec<Blocked>, StoreError> {
         let mut heads = blocked::select(store, filter, include_behind).await?;
-        heads.retain(|head| !self.dead || head.state == HeadState::Dead);
+        heads.retain(|head| self.allows_state_of(head));
         Ok(heads)
+    }
+
+    /// The first `count` of those [`heads`](Self::heads) in an order.
+    pub(crate) async fn first_heads(
+        &self,
+        store: &Store,
+        filter: &GateFilter,
+        order: GateOrder,
+        count: usize,
+    ) -> Result<Vec<Blocked>, StoreError> {
+        blocked::first(store, order, count, |head| head.matches(filter) && self.allows_state_of(head)).await
+    }
+
+    fn allows_state_of(&self, head: &Blocked) -> bool {
+        !self.dead || head.state == HeadState::Dead
     }
 
     /// Names lose surrounding whitespace and quotes, unless they exist exactly as typed.

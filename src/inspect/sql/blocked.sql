@@ -7,7 +7,7 @@ SELECT o.id AS "id!", o.lease_version AS "lease_version!", o.status AS "status!"
        o.aggregate_type AS "aggregate_type!", o.aggregate_id AS "aggregate_id!",
        o.event_type AS "event_type!", o.created_at AS "created_at!", o.last_error, o.error_code,
        blocked.since AS "since!",
-       greatest(extract(epoch FROM now() - blocked.since), 0)::double precision AS "age_seconds!",
+       greatest(date_part('epoch', now() - blocked.since), 0) AS "age_seconds!",
        CASE WHEN behind.due_at IS NOT NULL THEN o.available_at END AS scheduled_for,
        head.id = o.id AS "is_head!",
        o.status = 'pending' AND o.available_at <= now() AS "is_due!",
