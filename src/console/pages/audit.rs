@@ -132,16 +132,24 @@ pub(crate) async fn export(State(app): State<Arc<App>>, Params(address): Params<
         let page = timeout(EXPORT_PAGE_TIMEOUT, inspect::audit(&live.store, address.filter(message), EXPORT_PAGE_SIZE))
             .await??;
         let rest = page.last().map(|last| (live, Address { before: Some(last.id), ..address }));
-        anyhow::Ok(rest.map(|rest| (page.iter().map(line).collect::<String>(), rest)))
+        anyhow::Ok(rest.map(|rest| (lines(&page), rest)))
     });
     let body = Body::from_stream(stream::iter([Ok(HEADER.to_owned())]).chain(pages));
     Ok(([(CONTENT_TYPE, "text/csv; charset=utf-8"), (CONTENT_DISPOSITION, &file)], body).into_response())
 }
 
 /// The byte order mark makes Excel read UTF-8.
-pub(super) const HEADER: &str = "\u{feff}id,at,by,login,action,kind,name,aggregate_id,reason,before,after\r\n";
+const HEADER: &str = "\u{feff}id,at,by,login,action,kind,name,aggregate_id,reason,before,after\r\n";
 
-pub(super) fn line(entry: &Answered) -> String {
+fn lines(entries: &[Answered]) -> String {
+    let mut csv = String::new();
+    for entry in entries {
+        write_line(&mut csv, entry);
+    }
+    csv
+}
+
+fn write_line(csv: &mut String, entry: &Answered) {
     let cells = [
         &entry.id.to_string(),
         &entry.answered_at.to_rfc3339_opts(SecondsFormat::Micros, true),
@@ -155,26 +163,38 @@ pub(super) fn line(entry: &Answered) -> String {
         &entry.before.to_string(),
         &entry.after.to_string(),
     ];
-    cells.map(cell).join(",") + "\r\n"
+    for (place, text) in cells.into_iter().enumerate() {
+        if place > 0 {
+            csv.push(',');
+        }
+        write_cell(csv, text);
+    }
+    csv.push_str("\r\n");
 }
 
 /// A leading apostrophe stops formulas, and keeps 16-digit ids from being rounded.
 ///
 /// A spreadsheet that expects another separator ignores the quotes, and starts a cell at a
 /// semicolon, tab or line break. A formula there gets an apostrophe too.
-fn cell(text: &str) -> String {
+fn write_cell(csv: &mut String, text: &str) {
     if text.is_empty() {
-        return String::new();
+        return;
     }
-    let mut cell = String::from("\"'");
+
+    csv.push_str("\"'");
     for part in text.split_inclusive([';', '\t', '\n', '\r']) {
         let is_formula = part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-        if is_formula && !cell.ends_with('\'') {
-            cell.push('\'');
+        if is_formula && !csv.ends_with('\'') {
+            csv.push('\'');
         }
-        cell += &part.replace('"', "\"\"");
+        for piece in part.split_inclusive('"') {
+            csv.push_str(piece);
+            if piece.ends_with('"') {
+                csv.push('"');
+            }
+        }
     }
-    cell + "\""
+    csv.push('"');
 }
 
 #[cfg(test)]
@@ -183,7 +203,11 @@ mod tests {
 
     #[test]
     fn no_cell_can_start_a_formula_or_a_number() {
-        let cells = ["=1+1", "1798222222222222", "a;=1; b\n\"@x", "größe, 注文", ""].map(cell);
+        let cells = ["=1+1", "1798222222222222", "a;=1; b\n\"@x", "größe, 注文", ""].map(|text| {
+            let mut cell = String::new();
+            write_cell(&mut cell, text);
+            cell
+        });
         assert_eq!(cells, ["\"'=1+1\"", "\"'1798222222222222\"", "\"'a;'=1; b\n'\"\"@x\"", "\"'größe, 注文\"", ""]);
     }
 }
