@@ -176,7 +176,7 @@ BEGIN
         (64, 'typed state', '9b555afd41ac3b44bc275bacad4f9bf74248fc5b61b9f71eff8c8e1dc88f73a6919011d5710e5e57554cd2fa6d393301'),
         (65, 'fill typed state', '6ffab7ec2c69dd620bfc5e88b3a9733a1ae61645e45b2c2485a568a05e4640edda4f994a23a91d29ca311ceba401c850'),
         (66, 'read typed state', 'a57d46bb5f3d03f59dbb1ed87d1c8c076095e038a7bcbb6e1139a4b1ba84ecfee289919ea83500946c4b18380179b621'),
-        (67, 'runs', 'a99c22ac96f87e0f36c0af7fa0d5d6020a8c836cdde9af0507415ffe7c17da441f452b6605441014337aec705f60d3bc')
+        (67, 'runs', 'a394946478d48670892e25d9992f11cbc068295f952347b6716da179f547b2880485f4d58cdc1c4f93975dc92d373412')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -20051,7 +20051,7 @@ END
 $$;
 $outbox_sql$),
 
-(67, 'runs', 'a99c22ac96f87e0f36c0af7fa0d5d6020a8c836cdde9af0507415ffe7c17da441f452b6605441014337aec705f60d3bc',
+(67, 'runs', 'a394946478d48670892e25d9992f11cbc068295f952347b6716da179f547b2880485f4d58cdc1c4f93975dc92d373412',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 67;',
 $outbox_sql$-- A queue whose inbox waits for predecessors gets an aggregate's run in one request. It rewrites no table.
 
@@ -20805,16 +20805,22 @@ DECLARE
     m outbox;
 BEGIN
     SELECT * INTO m FROM outbox AS o WHERE o.id = message_id;
-    RETURN CASE
-        WHEN NOT FOUND THEN 'purged'
-        WHEN m.headers ->> 'outbox:body' = 'erased' THEN 'erased'
-        WHEN m.status <> 'done' OR m.skip_reason IS NOT NULL THEN 'unsendable'
+    IF NOT FOUND THEN
+        RETURN 'purged';
+    ELSIF m.headers ->> 'outbox:body' = 'erased' THEN
+        RETURN 'erased';
+    ELSIF m.status <> 'done' OR m.skip_reason IS NOT NULL THEN
+        RETURN 'unsendable';
+    ELSIF NOT as_copy THEN
         -- It has overtaken that one in its run, and its new link would not name it (P10).
-        WHEN NOT as_copy AND (SELECT o.id FROM outbox AS o
-                              WHERE (o.aggregate_id, o.id) > (m.aggregate_id, 0) AND (o.aggregate_id, o.id) < (m.aggregate_id, m.id)
-                                AND o.status IN ('pending', 'processing', 'dead')
-                              ORDER BY o.aggregate_id, o.id LIMIT 1) IS NOT NULL THEN 'unsendable'
-        WHEN NOT as_copy THEN NULL
+        PERFORM FROM outbox AS o
+        WHERE (o.aggregate_id, o.id) > (m.aggregate_id, 0) AND (o.aggregate_id, o.id) < (m.aggregate_id, m.id)
+          AND o.status IN ('pending', 'processing', 'dead')
+        ORDER BY o.aggregate_id, o.id LIMIT 1;
+        RETURN CASE WHEN FOUND THEN 'unsendable' END;
+    END IF;
+
+    RETURN CASE
         -- A copy needs room for one more header. The limits of SQS do not apply to a handler.
         WHEN m.size_bytes > 4194000 THEN 'unsendable'
         WHEN m.headers ? 'outbox:id' OR starts_with(m.queue, 'webhook:') THEN NULL
@@ -20877,6 +20883,34 @@ BEGIN
     RETURN NULL;
 END
 $$;
+
+-- Execute: dispatcher, operator, reader, housekeeper
+CREATE OR REPLACE FUNCTION outbox_unapplied(ids bigint[]) RETURNS bigint[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    IF (SELECT max(a.message_id) FROM outbox_applied AS a) IS NULL THEN
+        RETURN NULL;
+    ELSIF outbox_required_types() <> '{}' THEN
+        -- See outbox_effects. This spares it every message that went to another destination.
+        RETURN '{}';
+    END IF;
+    RETURN ARRAY(
+        SELECT e.message_id
+        -- Nearly all have a record and no response. Leaving them out here is several times faster.
+        FROM outbox_effects(ARRAY(
+            SELECT m.id
+            FROM (SELECT unnest(ids)
+                  EXCEPT SELECT a.message_id FROM outbox_applied AS a WHERE a.message_id = ANY (ids)
+                  UNION SELECT s.message_id FROM outbox_response AS s WHERE s.message_id = ANY (ids)) AS m (id)
+            ORDER BY array_position(ids, m.id)
+        )) AS e
+        WHERE e.effect IN ('unapplied', 'refused')
+          AND (SELECT o.status FROM outbox AS o WHERE o.id = e.message_id) = 'done');
+END
+$$;
+
+COMMENT ON FUNCTION outbox_unapplied IS
+    'Those of the ids that are done, although response and record disagree. NULL if no handler records';
 
 -- Each array has one element per message, in arrival order. Those with a default describe what a
 -- broker has done to a message, so a direct route omits them. An external event has passed no broker
@@ -21054,7 +21088,7 @@ DECLARE
     replaced CONSTANT name[] := '{
         outbox_apply, outbox_begin_wait, outbox_delete_dependents, outbox_follow_links,
         outbox_lacks_predecessor, outbox_note_skip, outbox_receive_parse, outbox_repair,
-        outbox_resend_obstacle, outbox_set_waiting, outbox_store}';
+        outbox_resend_obstacle, outbox_set_waiting, outbox_store, outbox_unapplied}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP

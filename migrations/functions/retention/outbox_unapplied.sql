@@ -12,9 +12,11 @@ BEGIN
         SELECT e.message_id
         -- Nearly all have a record and no response. Leaving them out here is several times faster.
         FROM outbox_effects(ARRAY(
-            SELECT m.id FROM unnest(ids) AS m (id)
-            WHERE (SELECT a.message_id FROM outbox_applied AS a WHERE a.message_id = m.id) IS NULL
-               OR (SELECT s.kind FROM outbox_response AS s WHERE s.message_id = m.id LIMIT 1) IS NOT NULL
+            SELECT m.id
+            FROM (SELECT unnest(ids)
+                  EXCEPT SELECT a.message_id FROM outbox_applied AS a WHERE a.message_id = ANY (ids)
+                  UNION SELECT s.message_id FROM outbox_response AS s WHERE s.message_id = ANY (ids)) AS m (id)
+            ORDER BY array_position(ids, m.id)
         )) AS e
         WHERE e.effect IN ('unapplied', 'refused')
           AND (SELECT o.status FROM outbox AS o WHERE o.id = e.message_id) = 'done');
