@@ -25,6 +25,8 @@ type checker struct {
 	rootType reflect.Type
 	rootPath string
 	fills    []fill
+	// hasOwnObject is set if a type with its own format may have written an object.
+	hasOwnObject bool
 }
 
 // fill is an empty value that replaces the null which ends at an offset.
@@ -34,7 +36,7 @@ type fill struct {
 }
 
 // check returns data with its replacements. That must be valid JSON, since a syntax error would quote it.
-func (c checker) check(data []byte, t reflect.Type, path string) ([]byte, error) {
+func (c *checker) check(data []byte, t reflect.Type, path string) ([]byte, error) {
 	c.tokens = jsontext.NewDecoder(bytes.NewBuffer(data), json.DefaultOptionsV1())
 	c.rootType, c.rootPath = t, path
 
@@ -106,6 +108,7 @@ func (c *checker) null(t reflect.Type) error {
 
 func (c *checker) ownFormat(t reflect.Type) error {
 	value, err := c.tokens.ReadValue()
+	c.hasOwnObject = c.hasOwnObject || bytes.ContainsRune(value, '{')
 	if err == nil && c.triesFormats && !fits(value, t) {
 		return fmt.Errorf("%s does not have the format of %s", c.path(), t)
 	}

@@ -176,7 +176,7 @@ func TestSameMeaningIsAccepted(t *testing.T) {
 		{encoded(one[*pgtype.Text]{&pgtype.Text{}}), `{"v":null}`},
 		{encoded(sql.NullTime{Time: noon, Valid: true}), `{"Time":"2026`},
 		{encoded(one[json.RawMessage]{}), `{"v":null}`},
-		{encoded(json.RawMessage(`{"b": 1, "a": "<"}`)), `{"b":1,"a":"\u003c"}`},
+		{encoded(json.RawMessage(`{"b": 1, "a": "<"}`)), `{"a":"\u003c","b":1}`},
 	}.check(t)
 }
 

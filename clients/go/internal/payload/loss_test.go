@@ -86,7 +86,7 @@ func TestConversionsAreEnqueuedButNotExact(t *testing.T) {
 		"seconds":                {both(seconds(noon.Add(1))), "1769857200"},
 		"milliseconds":           {both(milliseconds{noon.Add(1)}), "1769857200000"},
 		"masked text":            {both(masked("s3cret")), `"***"`},
-		"masked field":           {both(card{"s3cret"}), `{"number":"****","brand":"visa"}`},
+		"masked field":           {both(card{"s3cret"}), `{"brand":"visa","number":"****"}`},
 		"omitted field":          {both(account{"ann", "s3cret"}), `{"Name":"ann"}`},
 		"date at local midnight": {both(date{midnight}), `"2026-01-31"`},
 		"rounded sum":            {both(rounded(tenth + 0.2)), "0.30"},

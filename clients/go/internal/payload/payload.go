@@ -58,7 +58,25 @@ func marshal(value reflect.Value, path string) ([]byte, error) {
 	if isReplaced && !isUTF8(value) || !utf8.Valid(data) {
 		return nil, errors.New("a string in the payload is not UTF-8: put binary data into a []byte field")
 	}
-	return checker{fillsNil: true}.check(data, value.Type(), path)
+
+	c := checker{fillsNil: true}
+	if data, err = c.check(data, value.Type(), path); err != nil {
+		return nil, err
+	}
+	if c.hasOwnObject || !jsontext.Value(data).IsValid() {
+		return normalize(data)
+	}
+	return data, nil
+}
+
+// normalize changes JSON much as jsonb does, so that the comparison notices a type that relies on the order of
+// members, or on repeated names. It also replaces half of a surrogate pair, which jsonb rejects.
+func normalize(data []byte) ([]byte, error) {
+	var tree any
+	if unmarshal(data, &tree) != nil {
+		return nil, errors.New("it is not JSON")
+	}
+	return json.Marshal(tree)
 }
 
 // decode fills in as much as it can, also if it fails.
@@ -67,7 +85,8 @@ func decode(data []byte, pointer reflect.Value, path string) error {
 	if failure != nil && !json.Valid(data) {
 		return errors.New("it is not JSON")
 	}
-	if _, err := (checker{triesFormats: failure != nil}).check(data, pointer.Type().Elem(), path); err != nil {
+	c := checker{triesFormats: failure != nil}
+	if _, err := c.check(data, pointer.Type().Elem(), path); err != nil {
 		return err
 	}
 	if failure != nil {

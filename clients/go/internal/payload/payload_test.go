@@ -209,6 +209,36 @@ func TestNilCollectionsAreEmpty(t *testing.T) {
 	}.check(t)
 }
 
+// members is an object that keeps the order of its names, and repeated ones.
+type members []string
+
+func (m members) MarshalJSON() ([]byte, error) {
+	return []byte(`{"` + strings.Join(m, `":0,"`) + `":0}`), nil
+}
+
+func (m *members) UnmarshalJSON(data []byte) error {
+	*m = strings.Split(strings.TrimSuffix(strings.TrimPrefix(string(data), `{"`), `":0}`), `":0,"`)
+	return nil
+}
+
+func TestWhatJSONBWouldChangeIsNoticed(t *testing.T) {
+	const changed = "error: payload.v"
+	cases{
+		{encoded(one[members]{members{"a", "b"}}), `{"v":{"a":0,"b":0}}`},
+		{encoded(one[members]{members{"b", "a"}}), changed},
+		{encoded(one[members]{members{"a", "a"}}), changed},
+		{encoded(one[any]{members{"b", "a"}}), changed},
+	}.check(t)
+}
+
+func TestHalfOfASurrogatePairIsReplaced(t *testing.T) {
+	cut := json.RawMessage(`"cut \ud83d"`)
+	cases{
+		{encoded(one[json.RawMessage]{cut}), "{\"v\":\"cut \uFFFD\"}"},
+		{encoded(one[any]{cut}), "{\"v\":\"cut \uFFFD\"}"},
+	}.check(t)
+}
+
 type failing struct{}
 
 func (failing) MarshalJSON() ([]byte, error) { return nil, fmt.Errorf("cannot write s3cret") }
