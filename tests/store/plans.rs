@@ -850,6 +850,37 @@ async fn the_search_for_a_predecessor_reads_a_fixed_number_of_its_aggregates_mes
     }
 }
 
+#[tokio::test]
+async fn a_comparison_looks_up_applied_messages_without_reading_their_aggregate() {
+    let guard = Guard {
+        name: "inbox_applied",
+        sql: include_str!("../../src/repair/reconcile/sql/inbox_applied.sql"),
+        arguments: "'{long,long}', '{2,50000}', 'shop'",
+        given: "",
+        leads: "outbox_received_order",
+        others: &["outbox_applied_pkey", "outbox_response_pkey", "outbox_unfinished", "outbox_pkey"],
+        rows: 10,
+        buffers: 50,
+    };
+    for (postgres, version) in Postgres::all() {
+        let (database, mut connection) = empty(postgres).await;
+        connection.execute("ANALYZE").await.unwrap();
+        let load = "INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id) \
+            SELECT n, n, 'shop', n, CASE WHEN n % 2 = 0 THEN 'long' ELSE 'order-' || n END \
+            FROM generate_series(1, 50000) AS n; \
+            INSERT INTO outbox_applied (message_id, revision, aggregate_id) \
+            SELECT message_id, 0, aggregate_id FROM outbox_received";
+        connection.execute(load).await.unwrap();
+
+        for statistics in ["of the empty table", "fresh"] {
+            let mut ours = ours(&database).await;
+            guard.prepare(&mut ours).await;
+            guard.hold(&mut ours, &format!("a long aggregate on {version}, statistics {statistics}"), 0).await;
+            connection.execute("ANALYZE").await.unwrap();
+        }
+    }
+}
+
 /// Parks whatever waits; returns how many rows.
 async fn park_all(store: &Store) -> u64 {
     let (mut parked, mut from) = (0, None);

@@ -15,8 +15,12 @@ SELECT ARRAY(
                             WHERE o.aggregate_id = r.aggregate_id AND o.id = r.message_id
                               AND o.status IN ('pending', 'processing', 'dead')
                             OFFSET 0))
-        FROM outbox_received AS r
-        WHERE r.aggregate_id = w.aggregate_id AND r.source IN ($3::text, 'outbox:unknown') AND r.outbox_id = w.id
+        -- With `source IN`, PostgreSQL 15 and 16 may read the whole aggregate for each message.
+        FROM (VALUES ($3::text), ('outbox:unknown')) AS known (source)
+        CROSS JOIN LATERAL (
+            SELECT r.message_id, r.producer_id, r.aggregate_id FROM outbox_received AS r
+            WHERE r.aggregate_id = w.aggregate_id AND r.source = known.source AND r.outbox_id = w.id
+            OFFSET 0) AS r
     ) IS TRUE
     FROM unnest($1::text[], $2::bigint[]) WITH ORDINALITY AS w (aggregate_id, id, place)
     ORDER BY w.place
