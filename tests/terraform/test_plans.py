@@ -25,15 +25,8 @@ def queue_actions(changes: dict[str, Any], module: str) -> dict[str, list[str]]:
 
 
 class Plans(Applied):
-    def test_a_second_plan_has_only_what_localstack_does_not_report(self) -> None:
-        # LocalStack accepts a topic's FifoThroughputScope, but omits it from GetTopicAttributes.
-        differences = {
-            address: {name: value for name, value in change["after"].items() if change["before"][name] != value}
-            for address, change in self.stack.tofu.changes().items()
-        }
-        modules = ["topic", "kms-topic", "example.module.orders"]
-        scope = {"fifo_throughput_scope": "MessageGroup"}
-        self.assertEqual(differences, {f"module.{module}.aws_sns_topic.topic[0]": scope for module in modules})
+    def test_a_second_plan_changes_nothing(self) -> None:
+        self.assertEqual(self.stack.tofu.changes(), {})
 
     def test_destroying_is_refused(self) -> None:
         refused = protected(self.stack.tofu.errors("-destroy", "-refresh=false", "-target=module.queue"), "queue")
