@@ -8,9 +8,10 @@ use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use chrono::SecondsFormat;
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use maud::{Markup, html};
 use serde::Deserialize;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::config::input::message_ref::MessageRef;
@@ -132,9 +133,12 @@ pub(crate) async fn export(State(app): State<Arc<App>>, Params(address): Params<
         let page = timeout(EXPORT_PAGE_TIMEOUT, inspect::audit(&live.store, address.filter(message), EXPORT_PAGE_SIZE))
             .await??;
         let rest = page.last().map(|last| (live, Address { before: Some(last.id), ..address }));
-        anyhow::Ok(rest.map(|rest| (lines(&page), rest)))
+        anyhow::Ok(rest.map(|rest| (page, rest)))
     });
-    let body = Body::from_stream(stream::iter([Ok(HEADER.to_owned())]).chain(pages));
+
+    // A page takes as long to format as to read, so the two overlap.
+    let formatted = pages.map_ok(|page| spawn_blocking(move || lines(&page)).err_into()).try_buffered(2);
+    let body = Body::from_stream(stream::iter([Ok(HEADER.to_owned())]).chain(formatted));
     Ok(([(CONTENT_TYPE, "text/csv; charset=utf-8"), (CONTENT_DISPOSITION, &file)], body).into_response())
 }
 
