@@ -41,17 +41,21 @@ struct Document<'a> {
 /// Reports what it found; fails on a violation.
 pub(crate) async fn execute(args: VerifyArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
+    let expects_records = inbox::expects_records(&store).await?;
+
+    // The search for contradictions also reads every message. It gets a connection of its own, if the server has one.
+    let second = if expects_records { database.open_unchecked().await.ok() } else { None };
+    let beside = second.as_ref().unwrap_or(&store);
+
     let bar = progress::bar(0, "ids verified");
     let report = inspect::verification(&store, args.limit as usize, args.patience.0, |reached, of| {
         bar.set_length(of);
         bar.set_position(reached);
     });
-    // Each reads the whole table, so side by side they share its pages.
-    let (report, contradictions) = tokio::try_join!(report, inbox::all_contradictions(&store, args.limit as usize))?;
+    let (report, contradictions) = tokio::try_join!(report, inbox::all_contradictions(beside, args.limit as usize))?;
     bar.finish_and_clear();
     let violations = report.verified.violations() + contradictions.total();
-    let is_compared =
-        inbox::expects_records(&store).await? && (!contradictions.unverified || contradictions.total() > 0);
+    let is_compared = expects_records && (!contradictions.unverified || contradictions.total() > 0);
     let not_applied = is_compared.then(|| inspect::verify::findings_of(&contradictions));
     let dead = inspect::left(&store).await?.dead;
     let document = Document { ok: violations == 0, dead, report: &report, not_applied, contradictions };
