@@ -23,8 +23,10 @@ async fn owed_to(inbox: &str) -> (Fixture, Store) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_overview_shows_it_at_the_producer_and_at_the_inbox() {
     let (it, _billing) = owed_to("inbox:billing").await;
-    let page = it.client.until("/", "default still owes it 1 message").await;
-    page.has("Inbox behind: inbox:billing is owed 1 message").has("connection refused").lacks("Nothing is stuck");
+    // The two are read separately, and either can be first.
+    it.client.until("/", "default still owes it 1 message").await;
+    let page = it.client.until("/", "Inbox behind: inbox:billing is owed 1 message").await;
+    page.has("default still owes it 1 message").has("connection refused").lacks("Nothing is stuck");
 }
 
 #[tokio::test(flavor = "multi_thread")]
