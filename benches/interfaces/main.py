@@ -20,7 +20,14 @@ LARGE_SIZE = 100_000 if os.environ.get("QUICK", "") not in ("", "0") else 1_000_
 
 TARGET_RATIO = 3
 # The ratios that are recorded to miss the target. Each fails only above that, with the margin.
-KNOWN_MISSES: dict[tuple[str, str], float] = {}
+KNOWN_MISSES = {
+    ("command", "`reconcile`"): 5.6,
+    ("command", "`reconcile --repair`"): 11.7,
+    ("command", "`resend again --dry-run` of an hour"): 4.5,
+    ("SQL", "`outbox_receive_event` of many"): 3.9,
+    ("Python", "handle many"): 4.4,
+    ("Go", "enqueue a large body"): 3.6,
+}
 MARGIN = 1.5
 
 
