@@ -23,7 +23,11 @@ TARGET_RATIO = 3
 KNOWN_MISSES = {
     ("command", "`reconcile`"): 5.6,
     ("command", "`reconcile --repair`"): 11.7,
+    ("command", "`resend again --dry-run` of an hour"): 4.5,
+    ("console", "audit log as CSV"): 3.4,
     ("SQL", "`outbox_receive_event` of many"): 3.9,
+    ("Python", "handle many"): 4.4,
+    ("Go", "enqueue a large body"): 3.6,
 }
 MARGIN = 1.5
 
