@@ -46,7 +46,11 @@ stop_docker() {
 }
 
 # Libraries that one program needs; of several programs, themselves as well.
-libraries() { ldd "$@" | grep -o '/[^ :]*'; }
+# The loader needs its cache for a library outside the usual folders.
+libraries() {
+    ldd "$@" | grep -o '/[^ :]*'
+    echo /etc/ld.so.cache
+}
 
 # import IMAGE CHANGE...: of the files that standard input names, and of what is in the folder of the image's name.
 import() {
@@ -59,14 +63,11 @@ import() {
         docker import "${changes[@]}" - "$image" >/dev/null
 }
 
-# runtime_files BINARY: the paths of its shared libraries and of the CA certificates.
-runtime_files() {
-    libraries "$1"
-    echo /etc/ssl/certs/ca-certificates.crt
-}
-
-# base_image IMAGE BINARY: only those files, from the host.
+# base_image IMAGE BINARY: only its shared libraries and the CA certificates, from the host.
 base_image() {
     mkdir "$folder/$1"
-    runtime_files "$2" | import "$1"
+    {
+        libraries "$2"
+        echo /etc/ssl/certs/ca-certificates.crt
+    } | import "$1"
 }

@@ -38,7 +38,8 @@ def _add(name: str, program: str, entrypoint: list[str], user: str) -> None:
     # ldd fails for a static program, and omits the loader of one that needs no library.
     linked = subprocess.run(["ldd", program, "/bin/true"], capture_output=True, text=True).stdout
     libraries = re.findall(r"(/\S+) \(0x", linked)
-    files = {path: path for path in [*libraries, "/etc/ssl/certs/ca-certificates.crt"]}
+    # The loader needs its cache for a library outside the usual folders.
+    files = {path: path for path in [*libraries, "/etc/ld.so.cache", "/etc/ssl/certs/ca-certificates.crt"]}
     for path, source in {**files, entrypoint[0]: program}.items():
         target = root / path.lstrip("/")
         target.parent.mkdir(parents=True, exist_ok=True)
