@@ -396,8 +396,8 @@ check-manual: manual ## Check the links and anchors in the site
 	@find target/manual -name '*.html' ! -name 404.html | $(LYCHEE)
 
 .PHONY: check-semver
-check-semver: ## Report API breaks since the latest release, which need an upgrade step [BASELINE=]
-	@cargo semver-checks --package ordered-outbox --all-features --baseline-rev $(BASELINE) --release-type minor
+check-semver: ## Fail for an API break since the latest release that .ci/api-breaks.txt does not list [BASELINE=]
+	@.ci/semver $(BASELINE)
 
 .PHONY: check-upgrade
 check-upgrade: up ## Upgrade the latest release under load, and roll it back
