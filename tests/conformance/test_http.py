@@ -138,7 +138,7 @@ def test_a_timeout_in_the_function_is_not_marked(post, account):
 def response_behind_a_full_pool(system, post):
     """The response to a request that waits for most of its timeout, and then hangs.
 
-    It is `None` if the machine was too slow to be sure of that wait.
+    It is `None` if the pool did not fill, or the machine was too slow to be sure of that wait.
     """
     *holders, last = accounts = [Aggregate(system) for _ in range(POOL_SIZE + 1)]
     requests = {account: account.request("Booked", {"cents": 1}) for account in accounts}
@@ -153,11 +153,13 @@ def response_behind_a_full_pool(system, post):
             "the pool is full",
             lambda: all(holder.transactions(is_old) for holder in holders) or any(each.done() for each in held),
         )
+        # A holder can fail at once: postgres.js 3 repeats the error of a killed connection after it has reconnected.
+        is_full = not any(each.done() for each in held)
         response = post(*requests[last])
         # The holders kept the pool for one timeout, and the last request began one timeout ago.
         waited_at_least = 2 * TIMEOUT - (time.monotonic() - start)
     eventually("the pool is free", lambda: not any(account.transactions() for account in accounts))
-    return response if waited_at_least > TIMEOUT / 2 else None
+    return response if is_full and waited_at_least > TIMEOUT / 2 else None
 
 
 def test_a_timeout_that_was_spent_waiting_for_the_pool_is_marked(system, post):
