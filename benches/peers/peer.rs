@@ -119,6 +119,8 @@ impl Peer {
 
     fn script(&self, what: &str, database: &Database) -> Command {
         let mut command = command(Path::new("node"), database);
+        // Without it, the system's own Node.js would run, which is often older.
+        command.env("PATH", std::env::var_os("PATH").unwrap());
         command.arg(folder().join("main.mjs")).args([self.module, what]);
         command
     }
