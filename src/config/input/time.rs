@@ -15,9 +15,9 @@ pub(crate) fn time(text: &str) -> Result<DateTime<Utc>, String> {
     if !text.contains(':') && text.matches('-').count() < 2 {
         return Err(format!("expected a date, time and UTC offset, for example {EXAMPLE}"));
     }
-    // chrono would read `27` as the year 27.
+    // chrono would read `27` as the year 27, also after a blank.
     let year_digits = text.trim_start_matches(['+', '-']).bytes().take_while(u8::is_ascii_digit).count();
-    if (1..4).contains(&year_digits) {
+    if year_digits < 4 {
         return Err(format!("start with the year, which has four digits, for example {EXAMPLE}"));
     }
     let uniform = text.to_ascii_uppercase().replace("UTC", "Z").replace("GMT", "Z").replace('T', " ");
@@ -66,6 +66,7 @@ mod tests {
     fn a_rejected_moment_names_its_cause() {
         for (text, cause) in [
             ("27-01-31T08:00:00Z", "four digits"),
+            ("T027-01-31T08:00:00Z", "four digits"),
             ("31.01.2027 08:00 UTC", "four digits"),
             ("2027-01-31 08:00", "include the UTC offset"),
             ("2027-01-31 08:00 CET", "include the UTC offset"),
@@ -105,7 +106,7 @@ mod properties {
         }
 
         #[test]
-        fn a_short_year_is_never_read(text in "[+-]?[0-9]{1,3}-0[1-9]-1[0-9][T ]08:00(:00)?(Z| UTC|\\+01)") {
+        fn a_short_year_is_never_read(text in "[Tt ]?[+-]?[0-9]{1,3}-0[1-9]-1[0-9][T ]08:00(:00)?(Z| UTC|\\+01)") {
             prop_assert!(time(&text).is_err() && moment(&text).is_err());
         }
 
