@@ -52,8 +52,9 @@ async fn costs_nothing_and_is_called_by_its_name(fault: Fault, trouble: &str) {
     let outbox = Outbox::new().await;
     outbox.seed(40, 2).await;
     outbox.sqs.fail_with(fault.clone());
-    // no request that is answered takes as long, whatever else happens: it would be the message's own fault
-    let config = DispatcherConfig { publish_timeout: Duration::from_secs(3), ..quick() };
+    // A timeout beside successes would be the message's own fault. After timeouts, each message is sent alone, and
+    // on busy cores this thread cannot serve 40 requests at once in time.
+    let config = DispatcherConfig { publish_timeout: Duration::from_secs(3), concurrency: 4, ..quick() };
     let running = outbox.start(config).await;
     eventually("it was probed", || async { outbox.sqs.arrivals().len() >= 12 }).await;
     assert!(rows(&outbox.store).await.iter().all(|(_, status, _)| status != "done" && status != "dead"), "{fault:?}");
