@@ -111,6 +111,20 @@ async fn answer_gates(store: &Store, skips: bool) -> Vec<MessageId> {
     skipped
 }
 
+/// Fails if no message is finished for a while. A single `eventually` would not see that progress, since it
+/// counts done messages, and the purge deletes those.
+async fn wait_until_drained(store: &Store) {
+    let count_unfinished = || async {
+        let count = sqlx::query_scalar::<_, i64>("SELECT count(*) FROM outbox WHERE status <> 'done'");
+        count.fetch_one(store.pool()).await.unwrap()
+    };
+
+    while let unfinished @ 1.. = count_unfinished().await {
+        let what = format!("one of {unfinished} unfinished messages is done");
+        eventually(&what, || async { count_unfinished().await < unfinished }).await;
+    }
+}
+
 /// P1, P2, and nobody is ever left parked.
 async fn survive(random_seed: u64, rows_of_a_producer: usize, postgres: Postgres) {
     println!("seed {random_seed}");
@@ -184,14 +198,7 @@ async fn survive(random_seed: u64, rows_of_a_producer: usize, postgres: Postgres
     for producer in producers {
         expected.extend(producer.await.unwrap());
     }
-    eventually("nothing is unfinished", || async {
-        let unfinished: i64 = sqlx::query_scalar("SELECT count(*) FROM outbox WHERE status <> 'done'")
-            .fetch_one(store.pool())
-            .await
-            .unwrap();
-        unfinished == 0
-    })
-    .await;
+    wait_until_drained(&store).await;
     stop.cancel();
     for other in others {
         other.await.unwrap();
