@@ -61,7 +61,7 @@ final class Batches {
                         new Webhook(Fixture.SECRET).sign("batch", now, body)));
     }
 
-    /** Returns the statuses. A cold or busy JVM cuts a batch short, so a slow one is repeated with new accounts. */
+    /** Returns the statuses. A batch that a cold or busy JVM may have cut short is repeated with new accounts. */
     List<Integer> send(String messages, Endpoint endpoint) throws Exception {
         for (int attempt = 0; attempt < 20; attempt++) {
             prefix = UUID.randomUUID().toString();
@@ -69,12 +69,14 @@ final class Batches {
             Fixture.Request request = signed(body(messages));
             long start = System.nanoTime();
             String response = endpoint.post(request);
-            if (System.nanoTime() - start < 250_000_000) {
-                results = JsonMapper.shared().readTree(response).get("results");
-                return results.valueStream()
-                        .map(result ->
-                                result.isNull() ? null : result.get("status").asInt())
-                        .toList();
+            boolean isSlow = System.nanoTime() - start >= 250_000_000;
+
+            results = JsonMapper.shared().readTree(response).get("results");
+            List<Integer> statuses = results.valueStream()
+                    .map(result -> result.isNull() ? null : result.get("status").asInt())
+                    .toList();
+            if (!isSlow || !statuses.contains(null)) {
+                return statuses;
             }
         }
         throw new AssertionError("no batch finished within 250 ms");
