@@ -178,7 +178,7 @@ async fn a_demo_with_metrics_leaves_a_prometheus_in_which_every_panel_has_data_o
     let prometheus = Prometheus::at_the_end(address).await;
     assert_every_panel_has_data(&prometheus, "outbox_demo_.*").await;
     let published =
-        prometheus.query("sum(max_over_time(outbox_outcomes_total{outbox=\"shop\",class=\"published\"}[1m]))").await;
+        prometheus.query("sum(max_over_time(outbox_outcomes_total{outbox=\"shop\",class=\"published\"}[1h]))").await;
     let published: f64 = published[0]["value"][1].as_str().unwrap().parse().unwrap();
     // 1,800 of this demo less the skipped one, some of which the one that was killed may have sent unseen
     assert!(published > 900.0, "{published}");

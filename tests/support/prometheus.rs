@@ -174,7 +174,8 @@ pub async fn assert_every_panel_has_data(prometheus: &Prometheus, queue: &str) {
     let has_inbox = !prometheus.query("outbox_source_info{job=\"outbox\",kind=\"inbox\"}").await.is_empty();
     for dashboard in DASHBOARDS {
         for (title, expression) in queries(dashboard) {
-            let asked = expand(&expression, ".*", queue);
+            // The range covers the whole test, since one side can be idle while the other catches up.
+            let asked = expand(&expression.replace("$__rate_interval", "1h"), ".*", queue);
             assert!(!asked.contains('$'), "{dashboard}, {title}: {asked}");
             let shown = prometheus.query(&asked).await;
             if !has_inbox && asked.contains("and on (namespace, outbox) last_over_time(outbox_source_info") {
