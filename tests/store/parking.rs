@@ -34,6 +34,15 @@ async fn outbox(postgres: Postgres, aggregates: &[&str]) -> (Database, Store) {
     (database, store)
 }
 
+/// `CHAOS_SEEDS` consecutive seeds, from `CHAOS_SEED` or else from a random one.
+fn random_seeds() -> impl Iterator<Item = u64> {
+    let setting = |name| std::env::var(name).ok().map(|value| value.parse::<u64>().expect("a number"));
+    let first = setting("CHAOS_SEED").unwrap_or_else(|| rand::random::<u32>().into());
+    let count = setting("CHAOS_SEEDS").unwrap_or(1);
+
+    (first..first + count).inspect(|seed| println!("CHAOS_SEED={seed}"))
+}
+
 /// A connection of its own, as a person or another process has one.
 async fn connect(database: &Database) -> PgConnection {
     PgConnection::connect(database.url()).await.unwrap()

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use sqlx::Connection as _;
 use test_support::{Postgres, eventually, execute, make_due, rows, seed};
 
-use super::{claim, claimed, connect, deliver, done, finalize, kill_heads, outbox, park, parked, sweep};
+use super::{claim, claimed, connect, deliver, done, finalize, kill_heads, outbox, park, parked, random_seeds, sweep};
 
 fn config() -> DispatcherConfig {
     DispatcherConfig {
@@ -190,8 +190,12 @@ async fn a_new_head_is_due_from_that_moment() {
 /// P2 and P1, whatever the flags say.
 #[tokio::test]
 async fn wrong_flags_of_every_kind_never_break_order_and_everything_is_delivered() {
-    let random_seed: u64 = rand::random();
-    println!("seed {random_seed}");
+    for random_seed in random_seeds() {
+        survive_wrong_flags(random_seed).await;
+    }
+}
+
+async fn survive_wrong_flags(random_seed: u64) {
     let mut random = StdRng::seed_from_u64(random_seed);
     let (_database, store) = outbox(Postgres::Latest, &[]).await;
     let aggregates: Vec<_> = (0..60).map(|_| format!("order-{}", random.random_range(0..7))).collect();

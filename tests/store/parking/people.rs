@@ -13,7 +13,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use test_support::{Postgres, eventually, replacement, request, seed};
 use tokio_util::sync::CancellationToken;
 
-use super::{done, outbox, parked, sweep};
+use super::{done, outbox, parked, random_seeds, sweep};
 
 const AGGREGATES: usize = 8;
 const ROWS: usize = 120;
@@ -187,7 +187,6 @@ async fn answer(store: Store, by: &'static str, mut random: StdRng, stop: Cancel
 }
 
 async fn survive(random_seed: u64, postgres: Postgres) {
-    println!("seed {random_seed}");
     let (_database, store) = outbox(postgres, &[]).await;
     let mut random = StdRng::seed_from_u64(random_seed);
     let names: Vec<_> = (0..ROWS).map(|_| format!("order-{}", random.random_range(0..AGGREGATES))).collect();
@@ -235,10 +234,9 @@ async fn survive(random_seed: u64, postgres: Postgres) {
 /// P1 to P4, P9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_that_race_dispatchers_lose_nothing_and_let_nothing_overtake() {
-    let rounds = std::env::var("CHAOS_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1);
-    for _ in 0..rounds {
+    for random_seed in random_seeds() {
         for (postgres, _) in Postgres::all() {
-            survive(rand::random::<u32>().into(), postgres).await;
+            survive(random_seed, postgres).await;
         }
     }
 }

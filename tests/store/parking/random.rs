@@ -16,7 +16,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::{outbox, parked, sweep};
+use super::{outbox, parked, random_seeds, sweep};
 use test_support::{Postgres, eventually, message};
 
 /// Rows that a producer commits at once, at most.
@@ -127,7 +127,6 @@ async fn wait_until_drained(store: &Store) {
 
 /// P1, P2, and nobody is ever left parked.
 async fn survive(random_seed: u64, rows_of_a_producer: usize, postgres: Postgres) {
-    println!("seed {random_seed}");
     let (_database, store) = outbox(postgres, &[]).await;
     let random = |n: u64| StdRng::seed_from_u64(random_seed.wrapping_mul(31).wrapping_add(n));
     let recording = RecordingPublisher::new();
@@ -223,11 +222,9 @@ async fn survive(random_seed: u64, rows_of_a_producer: usize, postgres: Postgres
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_concurrency_keeps_order_and_strands_no_head() {
-    let rounds = std::env::var("CHAOS_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1);
-    for round in 0..rounds {
+    for random_seed in random_seeds() {
         for (postgres, _) in Postgres::all() {
-            survive(rand::random::<u32>().into(), 400, postgres).await;
-            println!("round {round}");
+            survive(random_seed, 400, postgres).await;
         }
     }
 }
