@@ -8,7 +8,7 @@ use sqlx::AssertSqlSafe;
 use test_support::{Database, Postgres, eventually, migrate_to};
 
 use crate::fixture::service::{INVOICE, Service};
-use crate::fixture::{DUPLICATE, GATED, Inbox, STORED, assert_has, ours, receive, redriven, timeless, with};
+use crate::fixture::{DUPLICATE, GATED, Inbox, STORED, assert_has, of, ours, receive, redriven, timeless, with};
 use crate::handler::Ledger;
 
 const LINK: &str = "/messageAttributes/outbox-link/stringValue";
@@ -72,6 +72,11 @@ async fn column(inbox: &Inbox, query: &str) -> Vec<String> {
 
 async fn awaited(inbox: &Inbox) -> Vec<String> {
     column(inbox, "SELECT outbox_id::text FROM outbox_absent WHERE state = 'awaited' ORDER BY outbox_id").await
+}
+
+async fn wait_until_blocked(inbox: &Inbox) {
+    let waiters = "SELECT query FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
+    eventually("a store waits for a lock", || async { !column(inbox, waiters).await.is_empty() }).await;
 }
 
 /// As if a handler had been called with the message that has this body.
@@ -141,6 +146,53 @@ async fn a_wait_moves_to_the_successor_of_an_earlier_hole() {
 
     receive_each(&inbox, &[first(1), after(3, 4)]).await;
     assert_eq!(order(&inbox).await, "1 2 3 4 5");
+}
+
+#[tokio::test]
+async fn a_wait_moves_only_as_far_as_a_claim_that_commits_meanwhile_allows() {
+    let inbox = having(&[ours("a", 3), after(3, 4), after(5, 6)]).await;
+    let mut claim = inbox.store.pool().begin().await.unwrap();
+    let lease = "UPDATE outbox SET status = 'processing', lease_owner = 'd', lease_until = now() WHERE id = 101";
+    sqlx::query(lease).execute(&mut *claim).await.unwrap();
+
+    let with_earlier_hole = [after(1, 2)];
+    let committing = async {
+        wait_until_blocked(&inbox).await;
+        claim.commit().await.unwrap();
+    };
+    tokio::join!(inbox.receive(&with_earlier_hole), committing);
+
+    assert_eq!(order(&inbox).await, "3 4:MissingPredecessor 6 2:LateArrival");
+}
+
+/// A message of the outbox `bank` about the aggregate `a`. Its ids are consecutive.
+fn of_bank(id: i64) -> Value {
+    let predecessor = if id == 1 { String::new() } else { format!(" {} {RECENTLY} order Paid", id - 1) };
+    with_link(of("bank", id), &format!("bank-{id} queue -{predecessor}"))
+}
+
+#[tokio::test]
+async fn a_wait_moves_to_the_successor_of_another_sources_hole() {
+    let inbox = having(&[of("bank", 3), after(1, 2)]).await;
+
+    inbox.receive(&[of_bank(2)]).await;
+
+    assert_eq!(order(&inbox).await, "bank-3:MissingPredecessor 2 bank-2:LateArrival");
+}
+
+#[tokio::test]
+async fn a_wait_lasts_until_no_source_lacks_a_message() {
+    for (earlier, later) in [(first(1), of_bank(1)), (of_bank(1), first(1))] {
+        let inbox = having(&[after(1, 2), of_bank(2)]).await;
+
+        inbox.receive(&[earlier]).await;
+        assert_eq!(order(&inbox).await.split(' ').next(), Some("2:MissingPredecessor"));
+
+        inbox.receive(&[later]).await;
+        let order = order(&inbox).await;
+        let (banks, shops): (Vec<_>, Vec<_>) = order.split(' ').partition(|body| body.starts_with("bank"));
+        assert_eq!((banks, shops), (vec!["bank-1", "bank-2"], vec!["1", "2"]));
+    }
 }
 
 /// In each round, an aggregate's messages arrive shuffled. One comes twice, and one is only the notice of its skip.
@@ -448,9 +500,7 @@ async fn an_open_transaction_of_the_predecessors_store_is_waited_for() {
 
     let successor = [after(1, 2)];
     let committing = async {
-        let waiters =
-            "SELECT query FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
-        eventually("the successor's store waits", || async { !column(&inbox, waiters).await.is_empty() }).await;
+        wait_until_blocked(&inbox).await;
         storing.commit().await.unwrap();
     };
     tokio::join!(inbox.receive(&successor), committing);
