@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use test_support::handler::Handler;
+use test_support::program::Outbox;
 
 use crate::fixture::{DUPLICATE, Inbox, assert_has, ours, with};
 
@@ -143,6 +144,21 @@ async fn verify_finds_an_unapplied_message_of_another_webhook() {
     let inbox = with_unapplied().await;
     inbox.sql("UPDATE outbox SET queue = 'webhook:host:80:' || id").await;
     assert_eq!(inbox.run("verify --json").json()["not_applied"]["total"], 1);
+}
+
+#[tokio::test]
+async fn verify_finds_an_unapplied_message_with_a_single_connection() {
+    let (inbox, prefix) = (with_unapplied().await, format!("inbox_{:x}", rand::random::<u64>()));
+    let mut migrated = inbox.run(&format!("migrate --inbox --json --roles={prefix}")).json();
+    let roles: Vec<String> = serde_json::from_value(migrated["roles"].take()).unwrap();
+    let login = format!("CREATE ROLE {prefix} LOGIN PASSWORD 'outbox' CONNECTION LIMIT 1 IN ROLE {prefix}_reader");
+    inbox.sql(&login).await;
+    let url = inbox.database.url().replacen("//outbox:", &format!("//{prefix}:"), 1);
+
+    let ran = Outbox::new().env("DATABASE_URL", &url).run(&["verify", "--json", "--schema=ledger"]);
+
+    inbox.sql(&format!("DROP OWNED BY {0}; DROP ROLE {prefix}, {0}", roles.join(","))).await;
+    assert_eq!((ran.code, &ran.json()["not_applied"]["total"]), (1, &json!(1)), "{ran}");
 }
 
 #[tokio::test]

@@ -79,6 +79,24 @@ async fn a_gate_differs_although_its_handler_has_committed() {
 }
 
 #[tokio::test]
+async fn a_skipped_message_counts_as_dismissed_only_if_no_handler_has_applied_it() {
+    for (is_applied, dismissed) in [(false, 1), (true, 0)] {
+        let pair = Pair::inbox().await;
+        pair.send("a", [1]).await;
+        pair.receive("shop", "a", [1]).await;
+        if is_applied {
+            sql(&pair.consumer, APPLY_ALL).await;
+        }
+        test_support::kill(&pair.consumer, |_| "timed out".to_owned()).await;
+
+        pair.at_consumer("skip shop/1 --reason test");
+
+        let summary = pair.expect("", &[]);
+        assert_eq!([&summary["compared"], &summary["dismissed"]], [1, dismissed], "applied: {is_applied}");
+    }
+}
+
+#[tokio::test]
 async fn a_conflicting_copy_of_an_applied_message_is_gated() {
     let pair = Pair::inbox().await;
     pair.send("a", [1]).await;
