@@ -289,6 +289,23 @@ async fn reconcile_pairs_originals_with_replays() {
 }
 
 #[tokio::test]
+async fn reconcile_pairs_an_applied_original_with_its_replay() {
+    let ((billing, restored), ledger) = (Service::billing().await, Service::new("ledger").await);
+    billing.handle_orders(&[1], INVOICE).await;
+    billing.send_to(&ledger).await;
+    ledger.handle("SELECT").await;
+    restored.handle_orders(&[1], INVOICE).await;
+    restored.send_to(&ledger).await;
+    ok(&restored, &["run", "--drain", "--to=stdout"]);
+
+    let ran = reconcile(&restored, &ledger);
+
+    let totals = summary(&ran);
+    assert_eq!(ran.code, 0, "{ran}");
+    assert_eq!([&totals["missing"], &totals["unknown"], &totals["not_compared"]["replayed"]], [0, 0, 1]);
+}
+
+#[tokio::test]
 async fn a_lost_replay_replaces_nothing() {
     let ((billing, backup), ledger) = (Service::billing().await, Service::new("ledger").await);
     let (restored, restored_again) = backup.with_backup().await;
