@@ -34,6 +34,7 @@ DO $$
 DECLARE
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     dispatcher regrole;
+    reader regrole;
 BEGIN
     EXECUTE format('ALTER TABLE outbox_queue_reader OWNER TO %s', owner);
     EXECUTE format('ALTER TABLE outbox_skip_notice OWNER TO %s', owner);
@@ -46,6 +47,14 @@ BEGIN
     LOOP
         EXECUTE format('GRANT INSERT, UPDATE ON outbox_queue_reader TO %s', dispatcher);
         EXECUTE format('GRANT SELECT, DELETE ON outbox_skip_notice TO %s', dispatcher);
+    END LOOP;
+
+    -- `outbox status` reads both tables.
+    FOR reader IN
+        SELECT g.grantee FROM pg_class AS c CROSS JOIN aclexplode(c.relacl) AS g
+        WHERE c.oid = 'outbox_wait'::regclass AND g.privilege_type = 'SELECT' AND g.grantee NOT IN (0, c.relowner)
+    LOOP
+        EXECUTE format('GRANT SELECT ON outbox_skip_notice TO %s', reader);
     END LOOP;
 END
 $$;

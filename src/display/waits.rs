@@ -46,7 +46,8 @@ impl WaitRemedies {
         let mut advice = Vec::from_iter(missing.iter().find(|message| message.is_from_run).map(|message| {
             format!(
                 "Look for message {} in the outbox {} first, since its queue may have refused it. If it is blocked \
-                 there, its retry, replacement or skip ends the wait.",
+                 there, its retry, replacement or skip ends the wait. If it is skipped already, `outbox status` there \
+                 says whether this inbox has yet to be told.",
                 message.producer_id, message.source
             )
         }));

@@ -145,3 +145,11 @@ pub(crate) async fn of_routes(
     };
     Ok(queues.into_iter().map(reader_of).collect())
 }
+
+/// How many skipped messages an inbox may still wait for, since no dispatcher has sent their notices.
+#[cfg(feature = "cli")]
+pub(crate) async fn unsent_notices(outbox: &Store) -> Result<u64, StoreError> {
+    let query = sqlx::query_file_scalar!("src/registry/sql/unsent_notices.sql");
+    let count = query.fetch_one(outbox.executor()).await.map_err(failed("count the notices of skips"))?;
+    Ok(count.unsigned_abs())
+}

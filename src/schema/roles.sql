@@ -140,7 +140,8 @@ GRANT SELECT ON outbox_absent, outbox_wait, outbox_reading TO outbox_dispatcher,
 -- Which queues have an inbox that waits, and the skips that such an inbox must learn of
 GRANT SELECT ON outbox_queue_reader TO PUBLIC;
 GRANT INSERT, UPDATE ON outbox_queue_reader TO outbox_dispatcher;
-GRANT SELECT, DELETE ON outbox_skip_notice TO outbox_dispatcher;
+GRANT SELECT ON outbox_skip_notice TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT DELETE ON outbox_skip_notice TO outbox_dispatcher;
 
 -- Calls to a provider. A result is for those who may read payloads.
 GRANT SELECT ON outbox_remote_type, outbox_restore TO outbox_dispatcher, outbox_operator, outbox_reader;

@@ -204,7 +204,6 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     outbox_replaced.original_fields
     outbox_replaced.original_payload
     outbox_replaced.original_headers
-    outbox_skip_notice.message_id
     outbox_watermark.id
     outbox_watermark.tracked_since
     outbox_watermark.complete_until

@@ -176,7 +176,7 @@ BEGIN
         (64, 'typed state', '9b555afd41ac3b44bc275bacad4f9bf74248fc5b61b9f71eff8c8e1dc88f73a6919011d5710e5e57554cd2fa6d393301'),
         (65, 'fill typed state', '6ffab7ec2c69dd620bfc5e88b3a9733a1ae61645e45b2c2485a568a05e4640edda4f994a23a91d29ca311ceba401c850'),
         (66, 'read typed state', 'a57d46bb5f3d03f59dbb1ed87d1c8c076095e038a7bcbb6e1139a4b1ba84ecfee289919ea83500946c4b18380179b621'),
-        (67, 'runs', 'a394946478d48670892e25d9992f11cbc068295f952347b6716da179f547b2880485f4d58cdc1c4f93975dc92d373412')
+        (67, 'runs', 'ee789b596d864ba016d057a395e2e9cc3a3614fb8d78452c3766c50304329c6a065dfe314eaece7970ae11594704c8c7')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -20084,7 +20084,7 @@ END
 $$;
 $outbox_sql$),
 
-(67, 'runs', 'a394946478d48670892e25d9992f11cbc068295f952347b6716da179f547b2880485f4d58cdc1c4f93975dc92d373412',
+(67, 'runs', 'ee789b596d864ba016d057a395e2e9cc3a3614fb8d78452c3766c50304329c6a065dfe314eaece7970ae11594704c8c7',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 67;',
 $outbox_sql$-- A queue whose inbox waits for predecessors gets an aggregate's run in one request. It rewrites no table.
 
@@ -20122,6 +20122,7 @@ DO $$
 DECLARE
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     dispatcher regrole;
+    reader regrole;
 BEGIN
     EXECUTE format('ALTER TABLE outbox_queue_reader OWNER TO %s', owner);
     EXECUTE format('ALTER TABLE outbox_skip_notice OWNER TO %s', owner);
@@ -20134,6 +20135,14 @@ BEGIN
     LOOP
         EXECUTE format('GRANT INSERT, UPDATE ON outbox_queue_reader TO %s', dispatcher);
         EXECUTE format('GRANT SELECT, DELETE ON outbox_skip_notice TO %s', dispatcher);
+    END LOOP;
+
+    -- `outbox status` reads both tables.
+    FOR reader IN
+        SELECT g.grantee FROM pg_class AS c CROSS JOIN aclexplode(c.relacl) AS g
+        WHERE c.oid = 'outbox_wait'::regclass AND g.privilege_type = 'SELECT' AND g.grantee NOT IN (0, c.relowner)
+    LOOP
+        EXECUTE format('GRANT SELECT ON outbox_skip_notice TO %s', reader);
     END LOOP;
 END
 $$;

@@ -54,6 +54,9 @@ struct Document<'a> {
     /// Of each SQS queue that a running dispatcher sends to.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     queue_readers: Vec<QueueReader>,
+    /// How many skipped messages an inbox has yet to learn of.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unsent_notices: Option<NonZeroU64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     handlers: Vec<HandlerReport>,
     /// The ten oldest that fail at a handler.
@@ -184,6 +187,7 @@ async fn print(remedies: WaitRemedies, database: &DatabaseArgs, output: Output) 
         troubles,
         inboxes_behind: behind.into_iter().map(InboxReport::new).collect(),
         queue_readers: readers::of_routes(&store, &leases).await?,
+        unsent_notices: NonZeroU64::new(readers::unsent_notices(&store).await?),
         handlers: handler_reports(&leases),
         failing_messages: inspect::failing(&store, None).await?,
         blocking_sessions: inbox::blockers(&store).await?,
@@ -224,6 +228,7 @@ fn text(
         troubles,
         inboxes_behind,
         queue_readers,
+        unsent_notices,
         handlers,
         failing_messages,
         blocking_sessions,
@@ -289,6 +294,7 @@ fn text(
         parts.push(failures(troubles));
     }
     parts.extend(queue_readers.iter().map(runs_text));
+    parts.extend(unsent_notices.map(notices_text));
     if !handlers.is_empty() {
         parts.push(handlers_text(handlers));
     }
@@ -338,9 +344,12 @@ fn runs_text(QueueReader { queue, inbox, obstacle, .. }: &QueueReader) -> String
 
     let reason = match obstacle {
         RunObstacle::Unseen => "no scheduled reconciliation has seen its inbox within five minutes. For runs, give \
-                                the producer a schedule, or see its log if it has one"
+                                the producer a schedule and the URL of the consumer's database, or see its log if it \
+                                has both"
             .to_owned(),
-        RunObstacle::NoInbox => format!("{inbox} is no inbox, and only an inbox keeps the order of a run"),
+        RunObstacle::NoInbox => {
+            format!("{inbox} is no inbox or is not migrated yet, and only an inbox keeps the order of a run")
+        }
         RunObstacle::OldSchema => format!("{inbox} has an older schema. For runs, upgrade the consumer"),
         RunObstacle::NotReading => format!(
             "no running receiver of {inbox} was reading it when the schedule last looked, which it does every minute. \
@@ -350,6 +359,14 @@ fn runs_text(QueueReader { queue, inbox, obstacle, .. }: &QueueReader) -> String
     one_line(&format!(
         "unless `group-batching` is set, {queue} gets one message of an aggregate per request, since {reason}"
     ))
+}
+
+fn notices_text(count: NonZeroU64) -> String {
+    format!(
+        "an inbox may still wait for {} that an operator has skipped here. A dispatcher tells it only while its queue \
+         gets runs by default, and once nothing earlier is unfinished or held",
+        text::messages(count.get())
+    )
 }
 
 fn discards_text(discards: &[Discard]) -> String {

@@ -221,6 +221,24 @@ async fn a_skip_of_an_overtaken_gate_ends_the_wait_and_reaches_no_function() {
 }
 
 #[tokio::test]
+async fn status_counts_a_skipped_message_until_its_notice_is_sent() {
+    const UNSENT: &str = "an inbox may still wait for 1 message that an operator has skipped here";
+    let pipeline = Pipeline::with_runs().await;
+    let id = pipeline.overtaken_gate().await;
+    let status = || async { run(&pipeline.producer, "", "status".into()).await.stdout };
+    run(&pipeline.producer, "", "hold order-0 --reason=test".into()).await;
+
+    run(&pipeline.producer, "", format!("skip {id} --reason=test")).await;
+    let report = status().await;
+    assert!(report.contains(UNSENT), "{report}");
+
+    run(&pipeline.producer, "", "unhold order-0".into()).await;
+    eventually("the wait ends", || async { pipeline.waiting_orders().await == 0 }).await;
+    eventually("the notice is recorded", || async { !status().await.contains(UNSENT) }).await;
+    pipeline.stop().await;
+}
+
+#[tokio::test]
 async fn a_message_without_room_for_its_link_shares_no_request_with_its_predecessor() {
     let pipeline = Pipeline::with_runs().await;
     let (sender, requests) = std::sync::mpsc::channel();
