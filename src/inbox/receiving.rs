@@ -136,8 +136,8 @@ pub(crate) async fn check_storing(store: &Store) -> Check {
 pub enum ReceiverError {
     /// The store is an outbox, or is not migrated.
     #[error(
-        "this schema is not an inbox, and an outbox would send received messages again: select the inbox with \
-         --schema, or create one with `outbox migrate --inbox --schema NAME`"
+        "this schema is not an inbox, or is not migrated yet: if outbox.toml lists the inbox, run `outbox migrate`. \
+         Otherwise select it with --schema, or create one with `outbox migrate --inbox --schema NAME`"
     )]
     NotAnInbox,
     /// The visibility timeout is out of range.

@@ -36,6 +36,9 @@ pub(crate) struct CheckArgs {
     topics: SubscriptionArgs,
     #[command(flatten)]
     _of_run: OfRun,
+    /// Whether the file lists this part as an inbox, which an unmigrated or unreachable database cannot confirm.
+    #[arg(skip)]
+    is_listed_inbox: bool,
 }
 
 /// Accepted and ignored, so that the command line of `run` or `receive` works unchanged.
@@ -102,7 +105,9 @@ async fn work_checks(setup: &Setup, database: &DatabaseArgs) -> Option<Vec<Check
 async fn setup(mut args: CheckArgs, database: &DatabaseArgs) -> anyhow::Result<Setup> {
     let variable = std::env::var(QUEUE_VARIABLE).ok().map(|url| bare(&url).to_owned()).filter(|url| !url.is_empty());
     let topics = args.topics.subscription();
-    if (variable.is_some() || topics.is_some() || args.dispatch.has_queue_and_handler()) && database.is_inbox().await {
+    let may_receive = variable.is_some() || topics.is_some() || args.dispatch.has_queue_and_handler();
+
+    if may_receive && (args.is_listed_inbox || database.is_inbox().await) {
         if topics.is_some() && std::env::var_os("OUTBOX_QUEUE_URL").is_some() {
             args.dispatch.clear_queue_url();
         }

@@ -281,7 +281,11 @@ pub(crate) async fn of_databases(system: &System) -> Vec<Check> {
                 sent_types(system, part, &store).await
             };
             let source = schema::source(&store).await;
+            // A missing migration explains a failed read better than the server's error does.
+            let migrated = if types.is_ok() && source.is_ok() { Ok(()) } else { schema::check_schema(&store).await };
             store.close().await;
+
+            migrated?;
             anyhow::Ok((types?, source?))
         };
 

@@ -171,8 +171,10 @@ impl Pair {
         // With a description, the command has no options for the consumer's database.
         let mut names = SettingNames::default();
         if self.declared.is_some() {
-            names.consumer_database =
-                format!("{}, and that its login has the reader role of the inbox", self.consumer_setting);
+            names.consumer_database = format!(
+                "{}, that the inbox is migrated, and that the login has its reader role",
+                self.consumer_setting
+            );
         }
 
         Reconciliation::start_described(&stores.producer, &stores.consumer, self.scope.clone(), description, names)

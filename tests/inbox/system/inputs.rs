@@ -50,6 +50,17 @@ async fn a_new_inbox_of_the_file_needs_a_migration() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn check_blames_only_the_migration_for_a_new_inbox_with_a_queue() {
+    let queue = "http://127.0.0.1:1/1/shop.fifo";
+    let system = System::new(&format!("[service.shop.inbox]\nwebhook = '${{HANDLER}}'\nqueue-url = '{queue}'")).await;
+
+    let ran = system.program().with_aws().run(&["check", "--service=shop.inbox"]);
+
+    assert_has(&ran.stdout, "is not migrated yet");
+    assert!(!ran.stdout.contains("both given") && !ran.stdout.contains("does not exist"), "{ran}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_command_in_a_reason_is_not_completed() {
     let system = System::new("").await;
     let reason = "see `outbox blocked` first";

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::CheckArgs;
 use crate::cli::output::Output;
 use crate::cli::system::{conclude, exit_code};
-use crate::config::system::{System, findings, reconciling};
+use crate::config::system::{Part, System, findings, reconciling};
 use crate::inspect::check::budget::check_budgets;
 use crate::model::check::Check;
 
@@ -14,6 +14,7 @@ pub(crate) async fn execute(args: CheckArgs, system: &System, output: Output) ->
     if !system.has_file {
         return Box::pin(system.each(parts, output, super::execute)).await;
     }
+    let parts = parts.into_iter().map(|(part, args)| (part, of_part(part, args)));
     let parts = Box::pin(system.each(parts, output, super::execute_part)).await;
     let mut checks = findings::of_file(system);
     checks.extend(findings::shared_sources(system));
@@ -30,12 +31,16 @@ pub(crate) async fn execute(args: CheckArgs, system: &System, output: Output) ->
     conclude([exit_code(parts), exit_code(whole)])
 }
 
+fn of_part(part: &Part, args: CheckArgs) -> CheckArgs {
+    CheckArgs { is_listed_inbox: part.is_inbox(), ..args }
+}
+
 /// Each service is one process. A part with invalid options has been reported already.
 async fn budgets(system: &System) -> Vec<Check> {
     let mut services = BTreeMap::<_, Vec<_>>::new();
     for part in system.selected() {
         let Ok(args) = part.options() else { continue };
-        let Ok(setup) = super::setup(args, &part.database).await else { continue };
+        let Ok(setup) = super::setup(of_part(part, args), &part.database).await else { continue };
         services.entry(&part.service).or_default().extend(setup.pools());
     }
     let processes: Vec<_> = services.into_values().collect();
