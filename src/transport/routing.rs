@@ -113,7 +113,8 @@ impl Routing {
             return Check::ok(NAME, "these destinations keep the order within a request");
         };
         let finding = format!(
-            "a request that partly fails can reorder messages at {}: for strict order, remove --group-batching",
+            "a request that partly fails can reorder messages at {}: unless only an inbox reads it, leave \
+             `group-batching` unset",
             route.destination.label()
         );
         Check::new(NAME, State::Warning, finding)

@@ -28,7 +28,8 @@ pub(crate) struct MigrateArgs {
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) require_apply: Option<bool>,
     /// With --inbox: `false` lets the inbox apply a message whose predecessor it lacks, as behind an SNS filter on
-    /// a header or the body, and ends the open waits. The inbox keeps this until you pass `true`
+    /// a header or the body, and ends the open waits, except within a run. The inbox keeps this until you
+    /// pass `true`
     #[arg(long, requires = "inbox", value_name = "BOOL", value_parser = boolean)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) wait_for_predecessors: Option<bool>,
