@@ -113,8 +113,7 @@ impl Routing {
             return Check::ok(NAME, "these destinations keep the order within a request");
         };
         let finding = format!(
-            "a request that partly fails can reorder messages at {}: unless only an inbox reads it, leave \
-             `group-batching` unset",
+            "a request that partly fails can reorder messages at {}: for strict order, leave `group-batching` unset",
             route.destination.label()
         );
         Check::new(NAME, State::Warning, finding)
