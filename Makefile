@@ -10,8 +10,8 @@ TOOLS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/ordered-outbox
 export PATH := $(PATH):/usr/sbin:$(TOOLS)/oauth2-proxy/bin:$(TOOLS)/helm/bin:$(TOOLS)/kubernetes/bin:$(TOOLS)/opentofu/bin:$(TOOLS)/actionlint/bin:$(TOOLS)/mdbook/bin:$(TOOLS)/lychee/bin
 WITH_SERVICES := . localstack/env &&
 IMAGE ?= ordered-outbox
-# The latest release, 0.9.0.
-BASELINE ?= be6f540f
+# The latest release, 0.10.0.
+BASELINE ?= c938d5f1
 # Most tests wait for I/O, so run more of them than there are cores.
 TEST_THREADS := export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-8} &&
 DIST_TARGET := target$(if $(RUST_IMAGE),/container)

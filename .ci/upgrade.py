@@ -24,7 +24,7 @@ from typing import Any
 import psycopg
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
-RELEASE = "be6f540"  # 0.9.0
+RELEASE = "c938d5f1"  # 0.10.0
 TODAY = "today"
 ROLES = ["producer", "dispatcher", "operator", "reader", "housekeeper"]
 # Logins that an administrator has set up without our roles.

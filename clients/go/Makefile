@@ -1,5 +1,5 @@
 # `test` and `release-check` need DATABASE_URL, the URL of a PostgreSQL superuser.
-VERSION := v0.10.0
+VERSION := v0.11.0
 TARGET := $(abspath ../../target)
 BIN := $(TARGET)/clients/go
 STATICCHECK_VERSION := v0.8.2

@@ -3,7 +3,7 @@
     <modelVersion>4.0.0</modelVersion>
     <groupId>io.github.ordered-outbox</groupId>
     <artifactId>ordered-outbox-parent</artifactId>
-    <version>0.10.0</version>
+    <version>0.11.0</version>
     <packaging>pom</packaging>
     <name>ordered-outbox for Java</name>
     <description>A transactional outbox and inbox for PostgreSQL, in order per aggregate</description>

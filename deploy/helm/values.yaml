@@ -26,7 +26,7 @@ outboxes: {}
 #    # Your Rust application dispatches the types of migration.requireApplyFor. Others need `routes`.
 #    embeddedHandler: true
 #    source: shop # overrides the stored source; rarely needed
-#    image: { tag: 0.10.0 } # pins this outbox, or tries a version on it first
+#    image: { tag: 0.11.0 } # pins this outbox, or tries a version on it first
 #    serviceAccount: { annotations: {} } # its own account; keys as in `serviceAccounts`
 
 # One entry per inbox, with the same keys except `source`. From `defaults`, it inherits neither

@@ -8,7 +8,7 @@ use crate::logins::{Logins, ROLES};
 use test_support::program::{Outbox, TempFile, die};
 use test_support::{Database, Postgres, execute, migrate_to, seed};
 
-const RELEASED: [(i64, &str); 9] = [
+const RELEASED: [(i64, &str); 10] = [
     (11, include_str!("upgraded_roles/roles_11.sql")),
     (17, include_str!("upgraded_roles/roles_17.sql")),
     (29, include_str!("upgraded_roles/roles_29.sql")),
@@ -18,6 +18,7 @@ const RELEASED: [(i64, &str); 9] = [
     (46, include_str!("upgraded_roles/roles_46.sql")),
     (50, include_str!("upgraded_roles/roles_50.sql")),
     (52, include_str!("upgraded_roles/roles_52.sql")),
+    (67, include_str!("upgraded_roles/roles_67.sql")),
 ];
 
 async fn upgraded(postgres: Postgres, (version, grants): (i64, &str)) -> (Logins, Store) {

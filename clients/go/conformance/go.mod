@@ -8,7 +8,7 @@ require (
 	github.com/golang-migrate/migrate/v4 v4.20.1
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/lib/pq v1.12.3
-	github.com/ordered-outbox/ordered-outbox/clients/go v0.10.0
+	github.com/ordered-outbox/ordered-outbox/clients/go v0.11.0
 	github.com/pressly/goose/v3 v3.30.2
 	github.com/shopspring/decimal v1.6.0
 	go.opentelemetry.io/otel v1.48.0

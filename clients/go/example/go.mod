@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/ordered-outbox/ordered-outbox/clients/go v0.10.0
+	github.com/ordered-outbox/ordered-outbox/clients/go v0.11.0
 )
 
 require (

@@ -19,7 +19,7 @@
         <dependency>
             <groupId>io.github.ordered-outbox</groupId>
             <artifactId>ordered-outbox-spring-boot-starter</artifactId>
-            <version>0.10.0</version>
+            <version>0.11.0</version>
         </dependency>
         <dependency>
             <groupId>org.springframework.boot</groupId>

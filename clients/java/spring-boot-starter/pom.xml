@@ -4,7 +4,7 @@
     <parent>
         <groupId>io.github.ordered-outbox</groupId>
         <artifactId>ordered-outbox-parent</artifactId>
-        <version>0.10.0</version>
+        <version>0.11.0</version>
     </parent>
     <artifactId>ordered-outbox-spring-boot-starter</artifactId>
     <name>ordered-outbox for Spring Boot</name>

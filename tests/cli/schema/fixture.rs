@@ -7,7 +7,7 @@ use test_support::Database;
 use test_support::program::{Outbox, Ran};
 
 /// The schema versions of the releases.
-pub(super) const RELEASED: [i64; 9] = [11, 17, 29, 37, 41, 43, 46, 50, 52];
+pub(super) const RELEASED: [i64; 10] = [11, 17, 29, 37, 41, 43, 46, 50, 52, 67];
 
 #[track_caller]
 pub(super) fn succeed(database: &Database, args: &[&str]) -> Ran {
