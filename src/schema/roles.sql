@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 67 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 68 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -188,7 +188,7 @@ BEGIN
                 'to create it as a member of outbox_reader, and run this again';
             RETURN;
     END;
-    IF (SELECT max(version) FROM outbox_migrations) <= 67 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 68 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_hold, outbox_replaced FROM outbox_responder;
     END IF;
     GRANT UPDATE (status, available_at, attempts, parked, died_at) ON outbox TO outbox_responder;

@@ -1,0 +1,1 @@
+-- An inbox waits where a link leaves it in doubt. It rewrites no table.
