@@ -308,7 +308,7 @@ impl<P: Publisher> Dispatcher<P> {
             .map(|(name, to)| QueueOf { aggregate_type: name.clone(), queue: to.label().to_owned() })
             .collect();
         let publisher = Arc::clone(&self.publisher);
-        let linker = Linker::new(move |message| publisher.destination(message), config.lease);
+        let linker = Linker::new(move |message| publisher.destination(message), config.lease).following_moves(&routes);
         let routes = RouteKeeper::new(store.clone(), config, routes, source, &self.source_queues, Arc::clone(&wakeup))
             .sending_as(self.sender.clone())
             .of_application(&self.application)

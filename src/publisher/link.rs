@@ -3,16 +3,19 @@
 //! The predecessor is the nearest earlier message of the aggregate that went to the same destination under the same
 //! source, and was not skipped. A counter would need a row for each aggregate, and could not leave those out.
 //!
+//! When an aggregate type moves from one SQS queue to another, the link crosses: it names the predecessor with its
+//! former queue. An inbox that has read that queue waits, so the move needs no hold.
+//!
 //! A message's link is its reserved header until its [entry](crate::publisher::entry) is made. `docs/reference/routes.md` has
 //! the format, and the SQL function `outbox_follow_links` reads it.
 
 use std::collections::HashMap;
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use serde_json::Value;
 
 use crate::message::{LINK_HEADER, Message, MessageId};
 use crate::publisher::Destination;
@@ -22,7 +25,8 @@ use crate::store::{StoreError, failed};
 /// How many done messages of an aggregate are searched for the predecessor (P8).
 const LOOK_BACK: i64 = 32;
 
-/// Longer types are left out, so that a link fits the bytes that an enqueue reserves for it.
+/// Longer types are left out, so that a link fits the bytes that an enqueue reserves for it. A former queue counts
+/// against this limit too.
 const MAX_TYPE_BYTES: usize = 256;
 
 /// In place of `queue`: the message shares its request with its predecessor.
@@ -38,6 +42,8 @@ type Route = Arc<dyn Fn(&Message) -> Option<Destination> + Send + Sync>;
 #[derive(Clone)]
 pub(crate) struct Linker {
     route: Route,
+    /// The label of each aggregate type's SQS queue, and under `""` that of all other types.
+    queues: Value,
     /// How long a dispatcher's record of its source outlasts it.
     lease: Duration,
     /// By aggregate, the last linked message to each destination. The table may not show it as done yet.
@@ -50,6 +56,8 @@ struct Predecessor {
     first_tried_at: DateTime<Utc>,
     aggregate_type: String,
     event_type: String,
+    /// Set if it went to another queue than its successor does.
+    former_queue: Option<String>,
 }
 
 impl Linker {
@@ -57,7 +65,16 @@ impl Linker {
         route: impl Fn(&Message) -> Option<Destination> + Send + Sync + 'static,
         lease: Duration,
     ) -> Self {
-        Self { route: Arc::new(route), lease, last_linked: HashMap::new() }
+        Self { route: Arc::new(route), queues: Value::Null, lease, last_linked: HashMap::new() }
+    }
+
+    /// Lets links cross from a former queue of an aggregate type to the one that it has in these routes.
+    pub(crate) fn following_moves(self, routes: &[(Option<String>, Destination)]) -> Self {
+        let queues = routes.iter().map(|(aggregate_type, destination)| {
+            let queue = (!is_topic(destination)).then(|| destination.label());
+            (aggregate_type.clone().unwrap_or_default(), queue)
+        });
+        Self { queues: queues.collect(), ..self }
     }
 
     /// Whether any of these messages gets a link.
@@ -82,7 +99,8 @@ impl Linker {
             &labels as &[&str],
             source,
             self.lease.as_secs_f64(),
-            LOOK_BACK
+            LOOK_BACK,
+            self.queues
         );
         let rows = query.fetch_all(outbox).await.map_err(failed("find the predecessors"))?;
         let mut rows: HashMap<_, _> = rows.into_iter().map(|row| (row.id, row)).collect();
@@ -95,6 +113,7 @@ impl Linker {
                     first_tried_at: row.previous_first_tried_at?,
                     aggregate_type: row.previous_aggregate_type?,
                     event_type: row.previous_event_type?,
+                    former_queue: row.former_queue,
                 })
             })();
 
@@ -103,6 +122,7 @@ impl Linker {
                 first_tried_at: row.first_tried_at,
                 aggregate_type: message.aggregate_type.clone(),
                 event_type: message.event_type.clone(),
+                former_queue: None,
             };
             let of_aggregate = self.last_linked.entry(message.aggregate_id.clone()).or_default();
             let last_linked = of_aggregate.insert(destination.clone(), own).filter(|last| last.id < message.id);
@@ -163,19 +183,30 @@ pub(crate) fn link_of(message: &Message) -> Option<String> {
     headers.into_iter().find_map(|(name, value)| (name == LINK_HEADER).then_some(value))
 }
 
+fn is_topic(destination: &Destination) -> bool {
+    destination.label().starts_with("sns:")
+}
+
 fn format(source: &str, id: MessageId, destination: &Destination, predecessor: Option<&Predecessor>) -> String {
     let encoded = |text| utf8_percent_encode(text, ENCODED);
-    let way = if destination.label().starts_with("sns:") { "topic" } else { "queue" };
-    let mut link = format!("{}-{id} {way} -", encoded(source));
+    let way = if is_topic(destination) { "topic" } else { "queue" };
+    let own = format!("{}-{id} {way} -", encoded(source));
+    let Some(Predecessor { id, first_tried_at, aggregate_type, event_type, former_queue }) = predecessor else {
+        return own;
+    };
 
-    if let Some(Predecessor { id, first_tried_at, aggregate_type, event_type }) = predecessor {
-        let _infallible = write!(link, " {id} {}", first_tried_at.timestamp_micros().max(0));
-        let types = format!(" {} {}", encoded(aggregate_type), encoded(event_type));
-        if types.len() <= MAX_TYPE_BYTES {
-            link += &types;
-        }
-    }
-    link
+    let tried_at = first_tried_at.timestamp_micros().max(0);
+    let types = format!(" {} {}", encoded(aggregate_type), encoded(event_type));
+    let Some(queue) = former_queue else {
+        let types = if types.len() <= MAX_TYPE_BYTES { &types } else { "" };
+        return format!("{own} {id} {tried_at}{types}");
+    };
+
+    // A reader that ignores the last two fields would expect the predecessor on its own queue. The time 0 tells
+    // such a reader that the predecessor is from before its first read.
+    let queue = format!(" {}", encoded(queue));
+    let types = if types.len() + queue.len() <= MAX_TYPE_BYTES { &types } else { " - -" };
+    format!("{own} {id} 0{types}{queue} {tried_at}")
 }
 
 #[cfg(test)]
@@ -188,7 +219,8 @@ mod tests {
 
     fn predecessor(id: MessageId, event_type: &str) -> Predecessor {
         let first_tried_at = DateTime::from_timestamp_micros(1_799_120_000_000_000).unwrap();
-        Predecessor { id, first_tried_at, aggregate_type: "order".to_owned(), event_type: event_type.to_owned() }
+        let (aggregate_type, event_type) = ("order".to_owned(), event_type.to_owned());
+        Predecessor { id, first_tried_at, aggregate_type, event_type, former_queue: None }
     }
 
     #[test]
@@ -203,10 +235,19 @@ mod tests {
     }
 
     #[test]
+    fn a_former_queue_keeps_its_place_if_the_types_are_left_out() {
+        let moved = Predecessor { former_queue: Some("old.fifo".to_owned()), ..predecessor(12, &"e".repeat(300)) };
+        let link = format("shop", 17, &Destination::new("https://sqs/1/new.fifo"), Some(&moved));
+        assert_eq!(link, "shop-17 queue - 12 0 - - old.fifo 1799120000000000");
+    }
+
+    #[test]
     fn a_link_fits_the_bytes_that_are_reserved_for_it() {
         let source = "s".repeat(MAX_SOURCE_BYTES);
-        for length in [MAX_TYPE_BYTES - " order ".len(), 100_000] {
-            let predecessor = predecessor(MessageId::MAX - 1, &"e".repeat(length));
+        let longest_queue = format!("{}.fifo", "q".repeat(75));
+        let lengths = (1..=MAX_TYPE_BYTES).chain([100_000]);
+        for (length, former_queue) in lengths.flat_map(|n| [(n, None), (n, Some(longest_queue.clone()))]) {
+            let predecessor = Predecessor { former_queue, ..predecessor(MessageId::MAX - 1, &"e".repeat(length)) };
             let link = format(&source, MessageId::MAX, &Destination::new(TOPIC), Some(&predecessor));
             let attribute = ["outbox-link", "String", &link, "2027-01-31T08:00:00.000000Z"].concat();
             assert!(attribute.len() <= LINK_RESERVE_BYTES, "{link}");

@@ -108,6 +108,54 @@ async fn the_predecessor_is_of_any_type_that_went_to_the_same_destination() {
 }
 
 #[tokio::test]
+async fn after_a_move_a_link_names_the_former_queue() {
+    let (database, former, queue) = (Database::new().await, Queue::fifo().await, Queue::fifo().await);
+    let store = database.store().await;
+    let first = add(&store, of_type("order")).await;
+    drain(&store, &former, "shop").await;
+    let second = add(&store, of_type("order")).await;
+    drain(&store, &queue, "shop").await;
+
+    let sent = "SELECT queue || ' ' || (extract(epoch FROM first_tried_at) * 1000000)::bigint FROM outbox ORDER BY id";
+    let sent: String = sqlx::query_scalar(sent).fetch_one(store.pool()).await.unwrap();
+    let expected = format!("shop-{second} queue - {first} 0 order Changed {sent}");
+    assert_eq!(queue.receive_all().await.iter().filter_map(link).collect::<Vec<_>>(), [expected]);
+}
+
+#[tokio::test]
+async fn after_a_move_the_predecessor_is_of_any_type_that_has_moved() {
+    let (database, former, queue) = (Database::new().await, Queue::fifo().await, Queue::fifo().await);
+    let store = database.store().await;
+    let mut ids = Vec::new();
+    for aggregate_type in ["order", "payment", "audit"] {
+        ids.push(add(&store, of_type(aggregate_type)).await);
+    }
+    drain(&store, &former, "shop").await;
+
+    add(&store, of_type("order")).await;
+    let routes = [("order", &queue), ("payment", &queue), ("audit", &former)];
+    let routes = routes.map(|(name, queue)| (name.to_owned(), queue.url().to_owned())).into();
+    drain_with(&store, &queue, Routes::ByAggregateType(routes), "shop", DispatcherConfig::default()).await;
+
+    assert_eq!(predecessors(&queue).await, [Some(ids[1])]);
+}
+
+#[tokio::test]
+async fn a_link_crosses_from_nothing_but_a_queue() {
+    let (database, queue) = (Database::new().await, Queue::fifo().await);
+    let store = database.store().await;
+
+    for former in ["sns:orders.fifo", "kafka:orders.fifo", "inbox:ledger", "handler"] {
+        add(&store, of_type("order")).await;
+        execute(&store, &format!("UPDATE outbox SET status = 'done', done_at = now(), first_tried_at = now(), queue = '{former}' WHERE status = 'pending'")).await;
+    }
+    add(&store, of_type("order")).await;
+    drain(&store, &queue, "shop").await;
+
+    assert_eq!(predecessors(&queue).await, [None]);
+}
+
+#[tokio::test]
 async fn a_link_never_crosses_a_change_of_source() {
     let (database, queue) = (Database::new().await, Queue::fifo().await);
     let store = database.store().await;

@@ -827,7 +827,7 @@ async fn the_search_for_a_predecessor_reads_a_fixed_number_of_its_aggregates_mes
     let guard = Guard {
         name: "predecessors",
         sql: include_str!("../../src/publisher/link/sql/predecessors.sql"),
-        arguments: "'{19999,20000}', '{orders.fifo,orders.fifo}', 'shop', 60, 32",
+        arguments: "'{19999,20000}', '{orders.fifo,orders.fifo}', 'shop', 60, 32, '{\"order\": \"returns.fifo\"}'",
         given: "",
         leads: "outbox_done_by_aggregate",
         others: &["outbox_pkey", "outbox_source_period_pkey"],

@@ -142,7 +142,8 @@ pub(super) async fn erased(store: &Store, ids: &[MessageId]) -> Result<Vec<Messa
     query.fetch_all(server::read_only(store)).await.map_err(failed("look up erasures"))
 }
 
-/// Those of the messages that were sent after a successor, because the broker had refused them within a run.
+/// Those of the messages that a successor can overtake without a loss. The broker had refused them within a run, or
+/// their aggregate has moved to another queue since.
 pub(super) async fn sent_late(store: &Store, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
     let query = sqlx::query_file_scalar!("src/repair/reconcile/sql/sent_late.sql", ids, i64::from(MAX_GROUP_BATCHING));
     query.fetch_all(server::read_only(store)).await.map_err(failed("look up overtaken messages"))
