@@ -139,7 +139,8 @@ CREATE TABLE outbox_absent (
     event_type text,
     is_from_topic boolean NOT NULL DEFAULT false,
     noted_at timestamp with time zone NOT NULL DEFAULT now(),
-    is_from_run boolean NOT NULL DEFAULT false
+    is_from_run boolean NOT NULL DEFAULT false,
+    unread_queue text COLLATE "C"
 );
 
 --- constraint outbox_absent_pkey on outbox_absent
@@ -480,6 +481,17 @@ CREATE TABLE outbox_guard (
 ALTER TABLE outbox_guard ADD CONSTRAINT outbox_guard_pkey
     PRIMARY KEY (aggregate_id);
 
+--- table outbox_handled_type
+CREATE TABLE outbox_handled_type (
+    aggregate_type text COLLATE "C" NOT NULL,
+    event_type text COLLATE "C" NOT NULL,
+    since timestamp with time zone NOT NULL DEFAULT now()
+);
+
+--- constraint outbox_handled_type_pkey on outbox_handled_type
+ALTER TABLE outbox_handled_type ADD CONSTRAINT outbox_handled_type_pkey
+    PRIMARY KEY (aggregate_type, event_type);
+
 --- table outbox_hold
 CREATE TABLE outbox_hold (
     kind text COLLATE "C" NOT NULL,
@@ -523,7 +535,10 @@ CREATE TABLE outbox_identity (
     move_expected_until timestamp with time zone,
     original_source text COLLATE "C",
     role_prefix text,
-    former_role_prefixes text[] NOT NULL DEFAULT '{}'::text[]
+    former_role_prefixes text[] NOT NULL DEFAULT '{}'::text[],
+    awaits_unread boolean NOT NULL DEFAULT true,
+    taken_over_queues text[] NOT NULL DEFAULT '{}'::text[],
+    ignored_event_types text[] NOT NULL DEFAULT '{}'::text[]
 );
 
 --- constraint outbox_identity_one_row on outbox_identity
@@ -1006,7 +1021,8 @@ ALTER TABLE outbox_source_period ADD CONSTRAINT outbox_source_period_pkey
 
 --- table outbox_subscription
 CREATE TABLE outbox_subscription (
-    event_type text COLLATE "C" NOT NULL
+    event_type text COLLATE "C" NOT NULL,
+    since timestamp with time zone NOT NULL DEFAULT now()
 );
 
 --- constraint outbox_subscription_pkey on outbox_subscription
@@ -2860,6 +2876,27 @@ BEGIN
 END
 $function$;
 
+--- function outbox_declare_handled_types(text[], text[], text[])
+CREATE OR REPLACE FUNCTION outbox_declare_handled_types(aggregate_types text[], event_types text[], ignored text[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    -- Two releases that start together would otherwise leave a mixture.
+    LOCK TABLE outbox_handled_type IN SHARE ROW EXCLUSIVE MODE;
+
+    DELETE FROM outbox_handled_type AS h
+    WHERE (h.aggregate_type, h.event_type) NOT IN (SELECT * FROM unnest(aggregate_types, event_types));
+    INSERT INTO outbox_handled_type (aggregate_type, event_type)
+    SELECT * FROM unnest(aggregate_types, event_types)
+    ON CONFLICT DO NOTHING;
+
+    UPDATE outbox_identity AS i SET ignored_event_types = ignored WHERE i.ignored_event_types <> ignored;
+END
+$function$;
+
 --- function outbox_declare_remote_types(text[], text[])
 CREATE OR REPLACE FUNCTION outbox_declare_remote_types(aggregate_types text[], event_types text[])
  RETURNS void
@@ -3355,6 +3392,44 @@ BEGIN
 END
 $function$;
 
+--- function outbox_expected_since(outbox_incoming, text, text, text)
+CREATE OR REPLACE FUNCTION outbox_expected_since(message outbox_incoming, queue_name text, previous_aggregate_type text, previous_event_type text)
+ RETURNS timestamp with time zone
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+DECLARE
+    of_previous_aggregate_type CONSTANT text := outbox_stream(message.source, previous_aggregate_type, '');
+    of_own_aggregate_type CONSTANT text := outbox_stream(message.source, message.aggregate_type, '');
+    arrived record;
+    handled_since timestamptz;
+    listed_since timestamptz;
+BEGIN
+    SELECT min(r.since) AS through_topic,
+           min(r.since) FILTER (WHERE starts_with(r.stream, of_previous_aggregate_type)) AS aggregate_type,
+           min(r.since) FILTER (
+               WHERE r.stream = outbox_stream(message.source, previous_aggregate_type, previous_event_type)) AS event_type
+    INTO arrived
+    FROM outbox_reading AS r
+    WHERE r.queue = queue_name
+      AND (starts_with(r.stream, of_previous_aggregate_type) OR starts_with(r.stream, of_own_aggregate_type));
+
+    SELECT greatest(h.since, arrived.through_topic) INTO handled_since
+    FROM outbox_handled_type AS h
+    WHERE (h.aggregate_type, h.event_type) = (previous_aggregate_type, previous_event_type)
+      AND arrived.through_topic IS NOT NULL;
+
+    -- The list names no aggregate type, so it counts only for one that has arrived.
+    SELECT greatest(s.since, arrived.aggregate_type) INTO listed_since
+    FROM outbox_subscription AS s
+    WHERE s.event_type = regexp_replace(previous_event_type COLLATE "C", '([.]v[0-9]+)+$', '')
+      AND arrived.aggregate_type IS NOT NULL
+      AND NOT EXISTS (SELECT FROM outbox_identity AS i WHERE previous_event_type = ANY (i.ignored_event_types));
+
+    RETURN least(arrived.event_type, handled_since, listed_since);
+END
+$function$;
+
 --- function outbox_failed_tries(bigint)
 CREATE OR REPLACE FUNCTION outbox_failed_tries(wanted bigint)
  RETURNS bigint
@@ -3400,6 +3475,8 @@ DECLARE
     message outbox_incoming;
     doubtful integer[];
     place integer;
+    fields text[];
+    sent record;
     lacking record;
 BEGIN
     -- The usual message has its predecessor, nothing is awaited in its aggregate, and it is no first of its kind.
@@ -3445,10 +3522,15 @@ BEGIN
         END IF;
 
         IF split_part(message.link, ' ', 5) <> '' AND outbox_lacks_predecessor(message) THEN
-            INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state, event_type, is_from_topic, is_from_run)
-            VALUES (message.aggregate_id, message.source, split_part(message.link, ' ', 5)::bigint, 'awaited',
-                    outbox_percent_decode(nullif(split_part(message.link, ' ', 8), '')),
-                    split_part(message.link, ' ', 3) = 'topic', split_part(message.link, ' ', 3) = 'run');
+            fields := string_to_array(message.link, ' ');
+            sent := outbox_predecessor_sent(fields);
+            INSERT INTO outbox_absent (
+                aggregate_id, source, outbox_id, state, event_type, is_from_topic, is_from_run, unread_queue)
+            VALUES (message.aggregate_id, message.source, fields[5]::bigint, 'awaited',
+                    outbox_percent_decode(nullif(fields[8], '-')), fields[3] = 'topic', fields[3] = 'run',
+                    (SELECT r.queue FROM outbox_reading AS r
+                     WHERE r.queue = nullif(sent.queue, '') AND r.stream = '' AND r.since > sent.tried_at
+                       AND fields[3] <> 'topic'));
         END IF;
     END LOOP;
 
@@ -3883,10 +3965,9 @@ DECLARE
     -- The two shared a request, so the producer relies on this wait, whatever the inbox's setting.
     is_from_run CONSTANT boolean := link[3] = 'run';
     previous_id CONSTANT bigint := link[5];
-    previous_tried_at CONSTANT timestamptz := to_timestamp(link[6]::bigint / 1000000.0);
     previous_type CONSTANT text := outbox_percent_decode(link[8]);
     unversioned CONSTANT text := regexp_replace(previous_type COLLATE "C", '([.]v[0-9]+)+$', '');
-    own_stream text := '';
+    sent record;
 BEGIN
     -- The inbox has it, had it before its retention, discarded it, or knows that it is missing.
     PERFORM FROM outbox_received AS r
@@ -3916,25 +3997,34 @@ BEGIN
     END IF;
 
     -- The record of a discard expires without a trace, after 30 days at the earliest.
-    IF previous_tried_at < now() - interval '30 days'
+    sent := outbox_predecessor_sent(link);
+    IF sent.tried_at < now() - interval '30 days'
         AND EXISTS (SELECT FROM outbox_discard AS d WHERE d.event_type IN (unversioned, '*'))
     THEN
         RETURN false;
     END IF;
 
-    -- A subscription may filter out the types that the inbox does not take, or has never seen.
+    -- A subscription may filter out the types that the inbox does not take, or does not expect.
     IF link[3] = 'topic' THEN
         IF EXISTS (SELECT FROM outbox_subscription)
             AND NOT EXISTS (SELECT FROM outbox_subscription AS s WHERE s.event_type = unversioned)
         THEN
             RETURN false;
         END IF;
-        own_stream := outbox_stream(message.source, outbox_percent_decode(link[7]), previous_type);
+        RETURN coalesce(
+            outbox_expected_since(message, sent.queue, outbox_percent_decode(link[7]), previous_type) <= sent.tried_at,
+            false);
     END IF;
 
-    -- What was sent before the inbox joined went to another consumer, or to none.
-    RETURN EXISTS (SELECT FROM outbox_reading AS r
-                   WHERE r.queue = link[1] AND r.stream = own_stream AND r.since <= previous_tried_at);
+    -- A former queue that the inbox has never read was another consumer's. What was sent before its first read
+    -- went to an earlier consumer or was lost, and only an operator knows which. An operator cannot say that
+    -- of a queue without a name, as from a caller of outbox_receive that passes no eventSourceARN.
+    RETURN EXISTS (
+        SELECT FROM outbox_reading AS r
+        WHERE r.queue = sent.queue AND r.stream = ''
+          AND (r.since <= sent.tried_at
+               OR EXISTS (SELECT FROM outbox_identity AS i
+                          WHERE i.awaits_unread AND sent.queue <> ALL (i.taken_over_queues || ''::text))));
 END
 $function$;
 
@@ -4552,22 +4642,23 @@ DECLARE
     new_id bigint;
     gate_id bigint;
 BEGIN
-    IF NOT EXISTS (SELECT FROM outbox_wait AS w WHERE w.aggregate_id = aggregate)
-        OR EXISTS (SELECT FROM outbox_absent AS a WHERE a.aggregate_id = aggregate AND a.state = 'awaited')
-    THEN
+    SELECT w.message_id INTO gate_id FROM outbox_wait AS w WHERE w.aggregate_id = aggregate;
+    IF NOT FOUND OR EXISTS (SELECT FROM outbox_absent AS a WHERE a.aggregate_id = aggregate AND a.state = 'awaited') THEN
         RETURN;
     END IF;
 
     -- A claim skips these rows, and later finds none under the id that it saw.
     unfinished := ARRAY(
         SELECT o.id FROM outbox AS o
-        WHERE (o.aggregate_id, o.id) > (aggregate, 0) AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
+        WHERE (o.aggregate_id, o.id) >= (aggregate, gate_id)
+          AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
           AND o.status IN ('pending', 'processing', 'dead')
         ORDER BY o.aggregate_id, o.id LIMIT max_messages + 1 FOR UPDATE);
     IF cardinality(unfinished) > max_messages THEN
         RETURN;
     END IF;
-    SELECT coalesce(max(u.id), 0) INTO last_tried_row FROM unnest(unfinished) AS u (id) WHERE NOT outbox_is_untried(u.id);
+    SELECT coalesce(max(u.id), gate_id - 1) INTO last_tried_row
+    FROM unnest(unfinished) AS u (id) WHERE NOT outbox_is_untried(u.id);
 
     WITH plan AS MATERIALIZED (
         SELECT * FROM outbox_reorder_plan(aggregate, last_tried_row)
@@ -4591,11 +4682,12 @@ BEGIN
         new_id := outbox_reorder_move(moved_id);
     END LOOP;
 
-    -- The new head may have been parked behind a message that now follows it.
+    -- The first of these messages may have been parked behind a message that now follows it.
     UPDATE outbox AS o SET parked = false, available_at = now()
     WHERE o.parked AND o.id = (
         SELECT h.id FROM outbox AS h
-        WHERE (h.aggregate_id, h.id) > (aggregate, 0) AND (h.aggregate_id, h.id) <= (aggregate, 9223372036854775807)
+        WHERE (h.aggregate_id, h.id) >= (aggregate, gate_id)
+          AND (h.aggregate_id, h.id) <= (aggregate, 9223372036854775807)
           AND h.status IN ('pending', 'processing', 'dead')
         ORDER BY h.aggregate_id, h.id LIMIT 1);
 END
@@ -4625,6 +4717,20 @@ BEGIN
     PERFORM outbox_lock_aggregates(ARRAY[aggregate]);
     PERFORM outbox_place(aggregate, max_messages => NULL);
     RETURN true;
+END
+$function$;
+
+--- function outbox_predecessor_sent(text[])
+CREATE OR REPLACE FUNCTION outbox_predecessor_sent(link text[], OUT queue text, OUT tried_at timestamp with time zone)
+ RETURNS record
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+DECLARE
+    has_moved CONSTANT boolean := link[3] <> 'topic' AND link[6] = '0' AND link[10] ~ '^[0-9]{1,17}$';
+BEGIN
+    queue := CASE WHEN has_moved THEN link[9] ELSE link[1] END;
+    tried_at := to_timestamp(CASE WHEN has_moved THEN link[10] ELSE link[6] END::bigint / 1000000.0);
 END
 $function$;
 
@@ -7111,6 +7217,38 @@ BEGIN
 END
 $function$;
 
+--- function outbox_take_over(text, text, text)
+CREATE OR REPLACE FUNCTION outbox_take_over(queue_name text, operator_name text, why text)
+ RETURNS bigint
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET lock_timeout TO '5s'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    ended_waits bigint;
+BEGIN
+    UPDATE outbox_identity AS i SET taken_over_queues = i.taken_over_queues || queue_name
+    WHERE queue_name <> ALL (i.taken_over_queues);
+    IF NOT FOUND THEN
+        RETURN 0;
+    END IF;
+
+    -- A receiver that has read the former list finishes first.
+    PERFORM outbox_receive_lock(has_sourceless => true, has_foreign => false);
+    WITH ended AS (
+        DELETE FROM outbox_absent AS a WHERE a.state = 'awaited' AND a.unread_queue = queue_name AND NOT a.is_from_run
+        RETURNING a.aggregate_id
+    )
+    SELECT count(DISTINCT e.aggregate_id) INTO ended_waits FROM ended AS e;
+
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    VALUES (coalesce(operator_name, session_user), 'abandon', 'queue', queue_name, why,
+            jsonb_build_object('waiting_aggregates', ended_waits), '{"taken_over": true}');
+    RETURN ended_waits;
+END
+$function$;
+
 --- function outbox_test_request(text, text, text, jsonb, jsonb, text, text)
 CREATE OR REPLACE FUNCTION outbox_test_request(aggregate_type text, aggregate_id text, event_type text, payload jsonb, message_headers jsonb DEFAULT '{}'::jsonb, secret text DEFAULT NULL::text, format text DEFAULT 'cloudevents'::text, OUT body text, OUT headers jsonb)
  RETURNS record
@@ -7841,6 +7979,9 @@ REVOKE EXECUTE ON FUNCTION outbox_confirm_original(text, text, interval) FROM PU
 --- revoke EXECUTE on outbox_decide_call(bigint[], bigint[], text, text, text, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_decide_call(bigint[], bigint[], text, text, text, text, text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_declare_handled_types(text[], text[], text[])
+REVOKE EXECUTE ON FUNCTION outbox_declare_handled_types(text[], text[], text[]) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_declare_remote_types(text[], text[])
 REVOKE EXECUTE ON FUNCTION outbox_declare_remote_types(text[], text[]) FROM PUBLIC;
 
@@ -7885,6 +8026,9 @@ GRANT EXECUTE ON FUNCTION outbox_excess(text, text, jsonb, jsonb, boolean, text)
 
 --- revoke EXECUTE on outbox_exclude(text, text[], bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_exclude(text, text[], bigint[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_expected_since(outbox_incoming, text, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_expected_since(outbox_incoming, text, text, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_failed_tries(bigint)
 REVOKE EXECUTE ON FUNCTION outbox_failed_tries(bigint) FROM PUBLIC;
@@ -8035,6 +8179,9 @@ REVOKE EXECUTE ON FUNCTION outbox_place(text, integer) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_place_next()
 REVOKE EXECUTE ON FUNCTION outbox_place_next() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_predecessor_sent(text[])
+REVOKE EXECUTE ON FUNCTION outbox_predecessor_sent(text[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_protect_gate()
 REVOKE EXECUTE ON FUNCTION outbox_protect_gate() FROM PUBLIC;
@@ -8272,6 +8419,9 @@ REVOKE EXECUTE ON FUNCTION outbox_stream(text, text, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_suspend_consumer(integer, text, timestamp with time zone, timestamp with time zone, text)
 REVOKE EXECUTE ON FUNCTION outbox_suspend_consumer(integer, text, timestamp with time zone, timestamp with time zone, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_take_over(text, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_take_over(text, text, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_test_request(text, text, text, jsonb, jsonb, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_test_request(text, text, text, jsonb, jsonb, text, text) FROM PUBLIC;

@@ -1,1 +1,487 @@
 -- An inbox waits where a link leaves it in doubt. It rewrites no table.
+
+-- An inbox that exists already may have taken its queue over from another consumer, and has never waited for that.
+ALTER TABLE outbox_identity
+    ADD COLUMN awaits_unread boolean NOT NULL DEFAULT true,
+    ADD COLUMN taken_over_queues text[] NOT NULL DEFAULT '{}',
+    ADD COLUMN ignored_event_types text[] NOT NULL DEFAULT '{}';
+UPDATE outbox_identity SET awaits_unread = false
+WHERE EXISTS (SELECT FROM pg_trigger AS t WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox')
+   OR EXISTS (SELECT FROM outbox_received);
+COMMENT ON COLUMN outbox_identity.awaits_unread IS
+    'Whether the inbox also waits for a predecessor that was sent before it first read that message''s queue';
+COMMENT ON COLUMN outbox_identity.taken_over_queues IS
+    'An earlier consumer has handled all that was sent to these queues before the inbox first read them';
+COMMENT ON COLUMN outbox_identity.ignored_event_types IS
+    'The event types that the inbox''s Rust service ignores, as of its last start';
+
+ALTER TABLE outbox_absent ADD COLUMN unread_queue text COLLATE "C";
+COMMENT ON COLUMN outbox_absent.unread_queue IS
+    'The queue of an awaited message that was sent before the inbox first read that queue';
+COMMENT ON TABLE outbox_reading IS 'Since when an inbox has read each queue';
+
+ALTER TABLE outbox_subscription ADD COLUMN since timestamptz NOT NULL DEFAULT now();
+
+CREATE TABLE outbox_handled_type (
+    aggregate_type text COLLATE "C" NOT NULL,
+    event_type text COLLATE "C" NOT NULL,
+    since timestamptz NOT NULL DEFAULT now(),
+    PRIMARY KEY (aggregate_type, event_type)
+);
+COMMENT ON TABLE outbox_handled_type IS
+    'The event types for which the inbox''s Rust service had a function at its last start, and since when';
+
+DO $$
+BEGIN
+    EXECUTE format('ALTER TABLE outbox_handled_type OWNER TO %s',
+                   (SELECT relowner::regrole FROM pg_class WHERE oid = 'outbox'::regclass));
+END
+$$;
+
+-- `make migration` generates the rest from migrations/functions. Do not edit it here.
+
+-- The newest start decides, so a release that is rolled back takes its types with it. A type that stays keeps its time.
+--
+-- Execute: dispatcher
+CREATE OR REPLACE FUNCTION outbox_declare_handled_types(aggregate_types text[], event_types text[], ignored text[])
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER AS $$
+BEGIN
+    -- Two releases that start together would otherwise leave a mixture.
+    LOCK TABLE outbox_handled_type IN SHARE ROW EXCLUSIVE MODE;
+
+    DELETE FROM outbox_handled_type AS h
+    WHERE (h.aggregate_type, h.event_type) NOT IN (SELECT * FROM unnest(aggregate_types, event_types));
+    INSERT INTO outbox_handled_type (aggregate_type, event_type)
+    SELECT * FROM unnest(aggregate_types, event_types)
+    ON CONFLICT DO NOTHING;
+
+    UPDATE outbox_identity AS i SET ignored_event_types = ignored WHERE i.ignored_event_types <> ignored;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_declare_handled_types IS
+    'At the start of a Rust service: records the event types that its inbox expects of a topic, and those that it ignores';
+
+-- A subscription may filter by aggregate type and by event type. Once a type has arrived, it is known to pass.
+-- A type for which the service has a function, or which the inbox lists, has to pass: without it, the later
+-- messages of its aggregate would take effect out of order (P10).
+--
+-- The subscription may be newer than the function or the list. So no type is expected from before the first arrival
+-- through its topic. A link does not name the topic, but a message and its predecessor went to the same one.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_expected_since(
+    message outbox_incoming, queue_name text, previous_aggregate_type text, previous_event_type text)
+RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    of_previous_aggregate_type CONSTANT text := outbox_stream(message.source, previous_aggregate_type, '');
+    of_own_aggregate_type CONSTANT text := outbox_stream(message.source, message.aggregate_type, '');
+    arrived record;
+    handled_since timestamptz;
+    listed_since timestamptz;
+BEGIN
+    SELECT min(r.since) AS through_topic,
+           min(r.since) FILTER (WHERE starts_with(r.stream, of_previous_aggregate_type)) AS aggregate_type,
+           min(r.since) FILTER (
+               WHERE r.stream = outbox_stream(message.source, previous_aggregate_type, previous_event_type)) AS event_type
+    INTO arrived
+    FROM outbox_reading AS r
+    WHERE r.queue = queue_name
+      AND (starts_with(r.stream, of_previous_aggregate_type) OR starts_with(r.stream, of_own_aggregate_type));
+
+    SELECT greatest(h.since, arrived.through_topic) INTO handled_since
+    FROM outbox_handled_type AS h
+    WHERE (h.aggregate_type, h.event_type) = (previous_aggregate_type, previous_event_type)
+      AND arrived.through_topic IS NOT NULL;
+
+    -- The list names no aggregate type, so it counts only for one that has arrived.
+    SELECT greatest(s.since, arrived.aggregate_type) INTO listed_since
+    FROM outbox_subscription AS s
+    WHERE s.event_type = regexp_replace(previous_event_type COLLATE "C", '([.]v[0-9]+)+$', '')
+      AND arrived.aggregate_type IS NOT NULL
+      AND NOT EXISTS (SELECT FROM outbox_identity AS i WHERE previous_event_type = ANY (i.ignored_event_types));
+
+    RETURN least(arrived.event_type, handled_since, listed_since);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_expected_since IS
+    'Internal: from when on a topic must deliver the type of a message''s predecessor. NULL if it need not';
+
+-- An inbox applies no message whose predecessor it lacks (P10). This function runs after a batch is stored,
+-- under the guards of its aggregates. It notes what they lack, and starts their waits.
+--
+-- A message's `link` is the name of its queue, followed by its attribute outbox-link. So its fields are:
+--   1 the queue      2 SOURCE-ID      3 `queue`, `topic`, `run` or `skip`      4 the time of its creation, or `-`
+--   5 the predecessor's id      6 when that was first tried, in microseconds
+--   7 its aggregate type        8 its event type
+--   9 its former queue          10 the time of field 6, which is then 0
+-- The first message of an aggregate ends with field 4. Only a message whose route has moved to another queue has
+-- the last two, and `-` stands for each type that it had no room for.
+--
+-- What is lacking belongs to the aggregate, and not to the message that named it. So a message that is
+-- discarded, or dropped as a replay, passes its wait on to its successor.
+--
+-- `messages` has the whole batch, with its duplicates and its discards, which have no payload. The result is
+-- false if nothing was missing before or after it.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_follow_links(messages outbox_incoming[]) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    message outbox_incoming;
+    doubtful integer[];
+    place integer;
+    fields text[];
+    sent record;
+    lacking record;
+BEGIN
+    -- The usual message has its predecessor, nothing is awaited in its aggregate, and it is no first of its kind.
+    doubtful := ARRAY(
+        SELECT m.place
+        FROM (SELECT (unnest(messages)).aggregate_id COLLATE "C", (unnest(messages)).source COLLATE "C",
+                     (unnest(messages)).link, generate_subscripts(messages, 1) AS place) AS m
+        WHERE EXISTS (SELECT FROM outbox_absent AS a
+                      WHERE a.aggregate_id = m.aggregate_id AND a.state = 'awaited' OFFSET 0)
+           OR m.link IS NOT NULL AND NOT EXISTS (
+                  SELECT FROM outbox_reading AS r
+                  WHERE r.queue = split_part(m.link, ' ', 1) COLLATE "C"
+                    AND r.stream = CASE WHEN split_part(m.link, ' ', 3) <> 'topic' THEN ''
+                                        ELSE outbox_stream(m.source, messages[m.place].aggregate_type,
+                                                           messages[m.place].event_type) END COLLATE "C"
+                  OFFSET 0)
+           OR split_part(m.link, ' ', 5) <> '' AND NOT EXISTS (
+                  SELECT FROM outbox_received AS r
+                  WHERE r.aggregate_id = m.aggregate_id AND r.source = m.source
+                    AND r.outbox_id = nullif(split_part(m.link, ' ', 5), '')::bigint OFFSET 0));
+    IF doubtful = '{}' THEN
+        RETURN false;
+    END IF;
+
+    -- Sorted, because a concurrent store may insert the same rows. A discarded type is not being read.
+    INSERT INTO outbox_reading (queue, stream)
+    SELECT DISTINCT split_part(m.link, ' ', 1),
+           CASE WHEN split_part(m.link, ' ', 3) <> 'topic' THEN ''
+                ELSE outbox_stream(m.source, m.aggregate_type, m.event_type) END
+    FROM unnest(messages) AS m
+    WHERE split_part(m.link, ' ', 3) <> 'topic' OR m.link IS NOT NULL AND m.payload IS NOT NULL
+    ORDER BY 1, 2
+    ON CONFLICT DO NOTHING;
+
+    FOREACH place IN ARRAY doubtful LOOP
+        message := messages[place];
+        DELETE FROM outbox_absent AS a
+        WHERE (a.aggregate_id, a.source, a.outbox_id) = (message.aggregate_id, message.source, message.outbox_id)
+          AND a.state = 'awaited';
+        IF FOUND AND message.payload IS NULL THEN
+            INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state)
+            VALUES (message.aggregate_id, message.source, message.outbox_id, 'discarded');
+        END IF;
+
+        IF split_part(message.link, ' ', 5) <> '' AND outbox_lacks_predecessor(message) THEN
+            fields := string_to_array(message.link, ' ');
+            sent := outbox_predecessor_sent(fields);
+            INSERT INTO outbox_absent (
+                aggregate_id, source, outbox_id, state, event_type, is_from_topic, is_from_run, unread_queue)
+            VALUES (message.aggregate_id, message.source, fields[5]::bigint, 'awaited',
+                    outbox_percent_decode(nullif(fields[8], '-')), fields[3] = 'topic', fields[3] = 'run',
+                    (SELECT r.queue FROM outbox_reading AS r
+                     WHERE r.queue = nullif(sent.queue, '') AND r.stream = '' AND r.since > sent.tried_at
+                       AND fields[3] <> 'topic'));
+        END IF;
+    END LOOP;
+
+    FOR lacking IN
+        SELECT arrived.aggregate_id, arrived.source, first.outbox_id
+        FROM (SELECT DISTINCT messages[d.place].aggregate_id COLLATE "C", messages[d.place].source COLLATE "C"
+              FROM unnest(doubtful) AS d (place)) AS arrived (aggregate_id, source)
+        CROSS JOIN LATERAL (
+            SELECT a.outbox_id FROM outbox_absent AS a
+            WHERE a.aggregate_id = arrived.aggregate_id AND a.source = arrived.source AND a.state = 'awaited'
+            ORDER BY a.outbox_id LIMIT 1) AS first
+    LOOP
+        PERFORM outbox_begin_wait(lacking.aggregate_id, lacking.source, lacking.outbox_id);
+    END LOOP;
+    RETURN true;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_follow_links IS
+    'Internal: notes the predecessors that the inbox lacks, and makes their successors wait';
+
+-- The test is for the predecessor's own record, and not for the highest id so far, since a redrive fills holes
+-- in any order. Each further rule spares the aggregate a wait for a message that will never come.
+-- outbox_follow_links lists the fields of the link.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_lacks_predecessor(message outbox_incoming) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    sources CONSTANT text[] := ARRAY[message.source, 'outbox:unknown'];
+    link CONSTANT text[] := string_to_array(message.link, ' ');
+    -- The two shared a request, so the producer relies on this wait, whatever the inbox's setting.
+    is_from_run CONSTANT boolean := link[3] = 'run';
+    previous_id CONSTANT bigint := link[5];
+    previous_type CONSTANT text := outbox_percent_decode(link[8]);
+    unversioned CONSTANT text := regexp_replace(previous_type COLLATE "C", '([.]v[0-9]+)+$', '');
+    sent record;
+BEGIN
+    -- The inbox has it, had it before its retention, discarded it, or knows that it is missing.
+    PERFORM FROM outbox_received AS r
+    WHERE r.aggregate_id = message.aggregate_id AND r.source = ANY (sources) AND r.outbox_id = previous_id
+    UNION ALL
+    SELECT FROM outbox_received_expired AS e
+    WHERE e.aggregate_id = message.aggregate_id AND e.source = ANY (sources) AND e.outbox_id >= previous_id
+    UNION ALL
+    SELECT FROM outbox_absent AS a
+    WHERE a.aggregate_id = message.aggregate_id AND a.source = ANY (sources) AND a.outbox_id = previous_id;
+    IF FOUND OR NOT is_from_run AND EXISTS (SELECT FROM outbox_identity AS i WHERE NOT i.waits_for_predecessors) THEN
+        RETURN false;
+    END IF;
+
+    -- A duplicate's turn has passed. Only what this transaction has recorded is new.
+    PERFORM FROM outbox_received AS r
+    WHERE (r.aggregate_id, r.source, r.outbox_id) = (message.aggregate_id, message.source, message.outbox_id)
+      AND r.received_at = now()
+    UNION ALL
+    SELECT FROM outbox_absent AS a
+    WHERE (a.aggregate_id, a.source, a.outbox_id) = (message.aggregate_id, message.source, message.outbox_id)
+      AND a.state = 'discarded' AND a.noted_at = now();
+    IF NOT FOUND THEN
+        RETURN false;
+    ELSIF is_from_run THEN
+        RETURN true;
+    END IF;
+
+    -- The record of a discard expires without a trace, after 30 days at the earliest.
+    sent := outbox_predecessor_sent(link);
+    IF sent.tried_at < now() - interval '30 days'
+        AND EXISTS (SELECT FROM outbox_discard AS d WHERE d.event_type IN (unversioned, '*'))
+    THEN
+        RETURN false;
+    END IF;
+
+    -- A subscription may filter out the types that the inbox does not take, or does not expect.
+    IF link[3] = 'topic' THEN
+        IF EXISTS (SELECT FROM outbox_subscription)
+            AND NOT EXISTS (SELECT FROM outbox_subscription AS s WHERE s.event_type = unversioned)
+        THEN
+            RETURN false;
+        END IF;
+        RETURN coalesce(
+            outbox_expected_since(message, sent.queue, outbox_percent_decode(link[7]), previous_type) <= sent.tried_at,
+            false);
+    END IF;
+
+    -- A former queue that the inbox has never read was another consumer's. What was sent before its first read
+    -- went to an earlier consumer or was lost, and only an operator knows which. An operator cannot say that
+    -- of a queue without a name, as from a caller of outbox_receive that passes no eventSourceARN.
+    RETURN EXISTS (
+        SELECT FROM outbox_reading AS r
+        WHERE r.queue = sent.queue AND r.stream = ''
+          AND (r.since <= sent.tried_at
+               OR EXISTS (SELECT FROM outbox_identity AS i
+                          WHERE i.awaits_unread AND sent.queue <> ALL (i.taken_over_queues || ''::text))));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_lacks_predecessor IS
+    'Internal: whether a new message names a predecessor that should have arrived, and has not';
+
+-- This function ends an aggregate's wait once it lacks nothing. It puts the late messages before their untried
+-- successors, all at once, since placing each on its arrival would move those again and again.
+--
+-- A late message is admitted if none of its successors was tried. Any other stays a gate, but it too stands
+-- before the untried ones, so they never pass it (P10).
+--
+-- The wait's gate is the first untried successor of any late message. So nothing before that gate has to move, or
+-- is read.
+--
+-- The caller holds the aggregate's guard. A move takes about a millisecond, so a caller that has little time
+-- sets `max_messages`, and leaves a longer aggregate to outbox_place_next.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_place(aggregate text, max_messages integer DEFAULT 200) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    unfinished bigint[];
+    last_tried_row bigint;
+    admitted bigint[];
+    moved bigint[];
+    moved_id bigint;
+    new_id bigint;
+    gate_id bigint;
+BEGIN
+    SELECT w.message_id INTO gate_id FROM outbox_wait AS w WHERE w.aggregate_id = aggregate;
+    IF NOT FOUND OR EXISTS (SELECT FROM outbox_absent AS a WHERE a.aggregate_id = aggregate AND a.state = 'awaited') THEN
+        RETURN;
+    END IF;
+
+    -- A claim skips these rows, and later finds none under the id that it saw.
+    unfinished := ARRAY(
+        SELECT o.id FROM outbox AS o
+        WHERE (o.aggregate_id, o.id) >= (aggregate, gate_id)
+          AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
+          AND o.status IN ('pending', 'processing', 'dead')
+        ORDER BY o.aggregate_id, o.id LIMIT max_messages + 1 FOR UPDATE);
+    IF cardinality(unfinished) > max_messages THEN
+        RETURN;
+    END IF;
+    SELECT coalesce(max(u.id), gate_id - 1) INTO last_tried_row
+    FROM unnest(unfinished) AS u (id) WHERE NOT outbox_is_untried(u.id);
+
+    WITH plan AS MATERIALIZED (
+        SELECT * FROM outbox_reorder_plan(aggregate, last_tried_row)
+    ), tried AS MATERIALIZED (
+        SELECT p.source, outbox_last_tried(aggregate, p.source, min(p.outbox_id)) AS outbox_id
+        FROM plan AS p WHERE p.is_admitted GROUP BY p.source
+    )
+    SELECT coalesce(array_agg(p.id) FILTER (WHERE p.is_admitted AND p.outbox_id >= t.outbox_id), '{}'),
+           coalesce(array_agg(p.id ORDER BY p.place) FILTER (WHERE p.must_move), '{}')
+    INTO admitted, moved FROM plan AS p LEFT JOIN tried AS t ON t.source = p.source;
+    IF NOT outbox_knows_order(aggregate, admitted) THEN
+        admitted := '{}';
+    END IF;
+
+    DELETE FROM outbox_wait AS w WHERE w.aggregate_id = aggregate RETURNING w.message_id INTO STRICT gate_id;
+    UPDATE outbox AS o
+    SET status = 'pending', available_at = now(), died_at = NULL, last_error = NULL, error_code = NULL
+    WHERE o.id = ANY (admitted || gate_id) AND (o.id = ANY (admitted) OR o.error_code = 'MissingPredecessor');
+
+    FOREACH moved_id IN ARRAY moved LOOP
+        new_id := outbox_reorder_move(moved_id);
+    END LOOP;
+
+    -- The first of these messages may have been parked behind a message that now follows it.
+    UPDATE outbox AS o SET parked = false, available_at = now()
+    WHERE o.parked AND o.id = (
+        SELECT h.id FROM outbox AS h
+        WHERE (h.aggregate_id, h.id) >= (aggregate, gate_id)
+          AND (h.aggregate_id, h.id) <= (aggregate, 9223372036854775807)
+          AND h.status IN ('pending', 'processing', 'dead')
+        ORDER BY h.aggregate_id, h.id LIMIT 1);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_place IS
+    'Internal: if an aggregate lacks nothing any more, puts its late messages in their places and ends its wait';
+
+-- outbox_follow_links lists the fields of the link. The last two count only if they are well-formed, since a
+-- receiver checks no field after the sixth.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_predecessor_sent(link text[], OUT queue text, OUT tried_at timestamptz)
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    has_moved CONSTANT boolean := link[3] <> 'topic' AND link[6] = '0' AND link[10] ~ '^[0-9]{1,17}$';
+BEGIN
+    queue := CASE WHEN has_moved THEN link[9] ELSE link[1] END;
+    tried_at := to_timestamp(CASE WHEN has_moved THEN link[10] ELSE link[6] END::bigint / 1000000.0);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_predecessor_sent IS
+    'Internal: the queue through which a link''s predecessor would arrive, and the time of its first try';
+
+-- Without this call, the first arrival sets the time, and an earlier loss looks like another consumer's message.
+--
+-- Execute: receiver
+CREATE OR REPLACE FUNCTION outbox_start_reading(queue_name text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER AS $$
+BEGIN
+    INSERT INTO outbox_reading (queue, stream) VALUES (left(queue_name, 256), '') ON CONFLICT DO NOTHING;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_start_reading IS
+    'Call it before the first receive from a queue. What is sent from then on is meant for this inbox';
+
+-- The inbox's dispatchers then end the open waits, through outbox_place_next. A wait within a run remains, since
+-- the queue may have refused that message.
+--
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_take_over(queue_name text, operator_name text, why text) RETURNS bigint
+LANGUAGE plpgsql SECURITY DEFINER SET lock_timeout = '5s' AS $$
+DECLARE
+    ended_waits bigint;
+BEGIN
+    UPDATE outbox_identity AS i SET taken_over_queues = i.taken_over_queues || queue_name
+    WHERE queue_name <> ALL (i.taken_over_queues);
+    IF NOT FOUND THEN
+        RETURN 0;
+    END IF;
+
+    -- A receiver that has read the former list finishes first.
+    PERFORM outbox_receive_lock(has_sourceless => true, has_foreign => false);
+    WITH ended AS (
+        DELETE FROM outbox_absent AS a WHERE a.state = 'awaited' AND a.unread_queue = queue_name AND NOT a.is_from_run
+        RETURNING a.aggregate_id
+    )
+    SELECT count(DISTINCT e.aggregate_id) INTO ended_waits FROM ended AS e;
+
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    VALUES (coalesce(operator_name, session_user), 'abandon', 'queue', queue_name, why,
+            jsonb_build_object('waiting_aggregates', ended_waits), '{"taken_over": true}');
+    RETURN ended_waits;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_take_over IS
+    'Declares that an earlier consumer has handled all that was sent to a queue before this inbox first read it. Returns the number of aggregates that waited for such a message';
+
+-- The owner of the tables owns each new function. A function that runs with its owner's privileges,
+-- or has a search_path, finds only the objects of this schema.
+DO $$
+DECLARE
+    schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
+    owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
+    created CONSTANT name[] := '{
+        outbox_declare_handled_types, outbox_expected_since, outbox_predecessor_sent,
+        outbox_take_over}';
+    replaced CONSTANT name[] := '{
+        outbox_follow_links, outbox_lacks_predecessor, outbox_place, outbox_start_reading}';
+    name text;
+BEGIN
+    FOREACH name IN ARRAY created LOOP
+        EXECUTE format('ALTER FUNCTION %I OWNER TO %s', name, owner);
+    END LOOP;
+    FOR name IN
+        SELECT p.proname FROM pg_proc AS p
+        WHERE p.pronamespace = schema AND p.proname = ANY (created || replaced)
+          AND (p.prosecdef OR p.proconfig::text LIKE '%search_path=%')
+    LOOP
+        EXECUTE format('ALTER FUNCTION %I SET search_path = %s, pg_temp', name, schema);
+    END LOOP;
+END
+$$;
+
+REVOKE ALL ON FUNCTION outbox_declare_handled_types, outbox_expected_since, outbox_predecessor_sent,
+    outbox_take_over FROM PUBLIC;
+
+-- The role dispatcher can have any prefix, so its privilege on outbox_raise_horizon identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_raise_horizon'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_declare_handled_types TO %s', grantee);
+    END LOOP;
+END
+$$;
+
+-- The role operator can have any prefix, so its privilege on outbox_erase identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_erase'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_take_over TO %s', grantee);
+    END LOOP;
+END
+$$;

@@ -55,6 +55,7 @@ pub(crate) mod receiving;
 pub(crate) mod restores;
 pub(crate) mod rollback;
 pub(crate) mod subscription;
+pub(crate) mod takeover;
 
 pub(crate) use effects::{
     after_grace, all_contradictions, blockers, compare, compare_done, confirmed, contradictions, is_unverified,

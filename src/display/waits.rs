@@ -1,11 +1,13 @@
 //! How the commands and the console word a wait for a predecessor, and the ways to end it.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
 use super::suggestion::literal;
 use super::text::{self, age, one_line};
 use crate::inspect::waits::{Missing, Wait};
-use crate::model::locator::{Locator, UrlSource};
+use crate::model::locator::{Locator, UrlSource, option};
 use crate::model::shell::shell_word;
 
 /// Stands for the URL of a producer that `outbox.toml` does not name.
@@ -63,12 +65,19 @@ impl WaitRemedies {
             )
         });
 
+        let unread_queues: BTreeSet<_> = missing.iter().filter_map(|message| message.unread_queue.as_deref()).collect();
+        advice.extend(unread_queues.into_iter().map(|queue| self.takeover_advice(queue)));
+
         advice.push(match waits {
             [only] => format!("If it is gone for good, go on without it: {}.", self.stop_command(&only.aggregate_id)),
             _ => format!("If one is gone for good, go on without it: {}.", self.stop_command("AGGREGATE")),
         });
 
         if missing.iter().any(|message| message.is_from_topic) {
+            advice.push(
+                "If the filter of the topic's subscription lacks that event type, add the type before you repair."
+                    .to_owned(),
+            );
             advice.push(format!(
                 "If the topic's subscription filters on a header or the body, the inbox waits in vain: set its \
                  `wait-for-predecessors = false`, and run {}.",
@@ -96,6 +105,16 @@ impl WaitRemedies {
 
         lines.extend(self.advice(waits).iter().map(|sentence| literal(sentence)));
         Some(lines.join("\n"))
+    }
+
+    /// Both ways on, for a message that was sent to this queue before the inbox first read it.
+    fn takeover_advice(&self, queue: &str) -> String {
+        format!(
+            "What is missing was sent to {queue} before this inbox first read that queue. If no earlier consumer has \
+             handled it, add --not-taken-over to the repair. If one has, or if this inbox is not meant to get such \
+             messages, end all of these waits for good: {}.",
+            self.inbox.command(&format!("stop-waiting {} --reason TEXT", option("taken-over-queue", queue)))
+        )
     }
 
     fn repair_command(&self) -> String {

@@ -66,6 +66,24 @@ pub(crate) async fn add(store: &Store, names: &[String]) -> Result<(), StoreErro
     query.execute(store.executor()).await.map(drop).map_err(failed("add to the inbox's event types"))
 }
 
+/// Records the aggregate types and event types for which the inbox's service has a function, and the event types that
+/// it ignores. Behind a topic, the inbox waits for a predecessor of a handled type even if none has ever arrived (P10).
+pub(crate) async fn declare_handled_types(
+    store: &Store,
+    handled: &[(&str, &str)],
+    ignored: &BTreeSet<String>,
+) -> Result<(), StoreError> {
+    let (aggregate_types, event_types): (Vec<_>, Vec<_>) = handled.iter().copied().unzip();
+    let ignored = Vec::from_iter(ignored.iter().cloned());
+    let query = sqlx::query_file!(
+        "src/inbox/sql/declare_handled_types.sql",
+        &aggregate_types as &[&str],
+        &event_types as &[&str],
+        &ignored
+    );
+    query.fetch_one(store.executor()).await.map(drop).map_err(failed("record the service's event types"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

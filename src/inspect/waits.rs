@@ -35,6 +35,9 @@ pub(crate) struct Missing {
     pub(crate) is_from_topic: bool,
     /// It shared a request with its successor, so its queue may have refused it.
     pub(crate) is_from_run: bool,
+    /// Its queue, if it was sent before the inbox first read that. An earlier consumer may have handled it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unread_queue: Option<String>,
 }
 
 impl fmt::Display for Missing {
@@ -77,6 +80,7 @@ pub(crate) async fn of_aggregates(store: &Store, aggregates: &[&str]) -> Result<
                 event_type: row.event_type.clone(),
                 is_from_topic: row.is_from_topic?,
                 is_from_run: row.is_from_run?,
+                unread_queue: row.unread_queue.clone(),
             })
         });
         Wait {

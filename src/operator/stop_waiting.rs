@@ -46,6 +46,7 @@ pub(crate) async fn awaited(store: &Store, aggregates: Option<&[String]>) -> Res
             event_type: row.event_type,
             is_from_topic: row.is_from_topic,
             is_from_run: row.is_from_run,
+            unread_queue: row.unread_queue,
         };
         match waits.last_mut().filter(|wait| wait.aggregate_id == row.aggregate_id) {
             Some(wait) => wait.missing.push(missing),

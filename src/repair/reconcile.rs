@@ -45,6 +45,7 @@ mod findings;
 #[cfg(feature = "cli")]
 mod histories;
 mod holds;
+mod joining;
 mod observation;
 pub(crate) mod pair;
 mod producer;

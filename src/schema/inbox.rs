@@ -11,6 +11,9 @@ use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, is_locked_out, limited
 use crate::store::literal;
 use crate::telemetry::repeated::repeated;
 
+/// The reason in the audit log if a migration declares a queue as taken over.
+pub(crate) const TAKEOVER_REASON: &str = "the setting taken-over-queue";
+
 /// PL/pgSQL that runs before the migrations.
 pub(super) const CHECK: &str = include_str!("inbox/check.sql");
 
@@ -44,6 +47,11 @@ pub(super) fn waiting(is_waiting: bool) -> String {
     PERFORM outbox_set_waiting({is_waiting});
 END IF;\n"
     )
+}
+
+/// PL/pgSQL for one `--taken-over-queue`.
+pub(super) fn taking_over(queue: &str) -> String {
+    format!("PERFORM outbox_take_over({}, NULL, {});\n", literal(queue), literal(TAKEOVER_REASON))
 }
 
 /// Waits for long transactions as [`run`] does.

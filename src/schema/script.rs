@@ -16,6 +16,7 @@ pub struct Script<'a> {
     allows_another: bool,
     requires_apply: Option<bool>,
     waits_for_predecessors: Option<bool>,
+    taken_over_queues: &'a [String],
     event_types: Option<&'a [String]>,
     required_types: &'a [String],
     waived_types: &'a [String],
@@ -59,6 +60,7 @@ impl<'a> Script<'a> {
             allows_another,
             requires_apply: None,
             waits_for_predecessors: None,
+            taken_over_queues: &[],
             event_types: None,
             required_types: &[],
             waived_types: &[],
@@ -80,6 +82,12 @@ impl<'a> Script<'a> {
     #[cfg(feature = "cli")]
     pub(crate) const fn wait_for_predecessors(self, is_waiting: Option<bool>) -> Self {
         Self { waits_for_predecessors: is_waiting, ..self }
+    }
+
+    /// Makes [`inbox`](Self::inbox) declare these queues as taken over from an earlier consumer.
+    #[cfg(feature = "cli")]
+    pub(crate) const fn taken_over_queues(self, queues: &'a [String]) -> Self {
+        Self { taken_over_queues: queues, ..self }
     }
 
     /// Makes [`inbox`](Self::inbox) set the event types that it takes. `None` keeps them.
@@ -149,6 +157,7 @@ impl<'a> Script<'a> {
             steps.push(inbox::mark());
             steps.extend(self.requires_apply.map(|is_required| inbox::requirement(is_required).to_owned()));
             steps.extend(self.waits_for_predecessors.map(inbox::waiting));
+            steps.extend(self.taken_over_queues.iter().map(|queue| inbox::taking_over(queue)));
             steps.extend(self.event_types.map(subscribe));
         }
 

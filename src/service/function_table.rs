@@ -170,10 +170,15 @@ impl FunctionTable {
         self.by_key.keys().map(|key| key.aggregate_type)
     }
 
-    /// The event types that have a function, without their versions, apart from those of these aggregate types.
-    pub(super) fn event_types(&self, except: &BTreeSet<String>) -> BTreeSet<String> {
+    /// The aggregate type and the event type of each function, apart from those of these aggregate types.
+    pub(super) fn types(&self, except: &BTreeSet<String>) -> Vec<(&'static str, &'static str)> {
         let keys = self.by_key.keys().filter(|key| !except.contains(key.aggregate_type));
-        keys.map(|key| unversioned(key.event_type).to_owned()).collect()
+        keys.map(|key| (key.aggregate_type, key.event_type)).collect()
+    }
+
+    /// The event types of those functions, without their versions.
+    pub(super) fn event_types(&self, except: &BTreeSet<String>) -> BTreeSet<String> {
+        self.types(except).into_iter().map(|(_, event_type)| unversioned(event_type).to_owned()).collect()
     }
 
     /// Whether such an event has a function, or is ignored.

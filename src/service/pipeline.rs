@@ -16,6 +16,7 @@ use crate::display::sentence::safe;
 use crate::inbox;
 use crate::inbox::handler::Handler;
 use crate::inbox::handler::remote::RemoteFunction;
+use crate::inbox::subscription;
 use crate::publisher::Publisher as _;
 use crate::repair::reconcile::pair::Verdict;
 use crate::runtime::checks::StartupCause;
@@ -167,6 +168,9 @@ impl Service {
 
         if own.is_inbox {
             self.take_inbox(&opened.store, &own.schema).await?;
+
+            let (handled, ignored) = (self.functions.types(&self.own_types), &self.functions.ignored);
+            subscription::declare_handled_types(&opened.store, &handled, ignored).await.map_err(unavailable)?;
         }
 
         let mut handler = None;

@@ -11,6 +11,10 @@ use crate::fixture::service::{INVOICE, Service};
 use crate::fixture::{DUPLICATE, GATED, Inbox, STORED, assert_has, of, ours, receive, redriven, timeless, with};
 use crate::handler::Ledger;
 
+mod moves;
+mod takeover;
+mod topics;
+
 const LINK: &str = "/messageAttributes/outbox-link/stringValue";
 const EVENT_TYPE: &str = "/messageAttributes/event-type/stringValue";
 
@@ -265,6 +269,22 @@ async fn a_dispatcher_places_a_message_before_more_than_ten_thousand_successors(
 }
 
 #[tokio::test]
+async fn a_late_message_is_placed_without_a_look_at_the_backlog_before_it() {
+    let inbox = Inbox::new().await;
+    let backlog: Vec<_> = (1..=300).map(|id| ours("a", id)).collect();
+    inbox.receive(&backlog).await;
+    inbox.receive(&[after(301, 302)]).await;
+
+    let mut locker = inbox.store.pool().begin().await.unwrap();
+    sqlx::query("SELECT FROM outbox WHERE status = 'pending' FOR UPDATE").execute(&mut *locker).await.unwrap();
+    assert_eq!(inbox.receive(&[after(300, 301)]).await, STORED);
+    locker.rollback().await.unwrap();
+
+    let expected: Vec<_> = (1..=302).map(|id| id.to_string()).collect();
+    assert_eq!(order(&inbox).await, expected.join(" "));
+}
+
+#[tokio::test]
 async fn a_late_message_without_a_link_takes_its_place_before_untried_successors() {
     let inbox = having(&[ours("a", 1), ours("a", 3)]).await;
     mark_tried(&inbox, 1).await;
@@ -413,13 +433,6 @@ async fn an_excluded_message_ends_the_wait() {
 }
 
 #[tokio::test]
-async fn nothing_waits_for_what_was_sent_before_the_inbox_read_the_queue() {
-    let inbox = having(&[with(after(1, 2), LINK, format!("shop-2 queue - 1 {LONG_AGO} order Paid"))]).await;
-
-    assert_eq!(order(&inbox).await, "2");
-}
-
-#[tokio::test]
 async fn the_very_first_message_is_awaited_if_the_inbox_was_reading() {
     let inbox = Inbox::new().await;
     inbox.sql("SELECT outbox_start_reading('orders.fifo')").await;
@@ -535,16 +548,21 @@ async fn a_dropped_replay_passes_its_wait_on() {
 
 /// An inbox that has received this message on schema 52, and was migrated since.
 async fn upgraded_after(record: Value) -> Inbox {
+    upgraded_from(52, &[record]).await
+}
+
+/// An inbox that has received these messages on an older schema, and was migrated since.
+async fn upgraded_from(version: i64, records: &[Value]) -> Inbox {
     let database = Database::unmigrated(Postgres::Latest).await;
     sqlx::raw_sql("CREATE SCHEMA ledger").execute(database.store().await.pool()).await.unwrap();
     let url = database.url().to_owned();
     let login = ordered_outbox::store::Login::new(move || Ok(url.clone())).in_schema("ledger");
     let store = ordered_outbox::Store::log_in_by(login, 2).await.unwrap();
 
-    migrate_to(&store, 52).await;
+    migrate_to(&store, version).await;
     let mark = format!("DO $$ BEGIN {} END $$", include_str!("../../src/schema/inbox/mark.sql"));
     sqlx::raw_sql(AssertSqlSafe(mark)).execute(store.pool()).await.unwrap();
-    receive(store.pool(), &json!([record]).to_string()).await.unwrap();
+    receive(store.pool(), &json!(records).to_string()).await.unwrap();
 
     store.migrate_inbox().await.unwrap();
     Inbox { store, database }

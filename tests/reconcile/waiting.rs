@@ -6,6 +6,8 @@ use test_support::program::{Outbox, Ran, TempFile};
 use crate::fixture::{Pair, assert_exit, sql};
 use crate::running::{OFTEN, Schedule};
 
+mod takeover;
+
 const REPAIR: &str = "--repair --reason lost --yes";
 const QUEUE: &str = "ledger.fifo";
 const TOPIC: &str = "sns:orders.fifo";
@@ -138,6 +140,8 @@ async fn the_alerts_repair_completes_a_wait_that_no_schedule_has_noticed() {
 async fn a_question_about_the_time_before_the_inbox_joined_delays_no_aggregate_that_waits() {
     let pair = having_sent(QUEUE, &[("a", "Placed"), ("a", "Paid"), ("a", "Packed"), ("a", "Shipped")]).await;
     sql(&pair.consumer, "UPDATE outbox_reading SET since = now() - interval '58.5 min'").await;
+    // As in an inbox from before schema 68.
+    sql(&pair.consumer, "UPDATE outbox_identity SET awaits_unread = false").await;
     arrive(&pair, &[4]).await;
 
     let ran = pair.reconcile(&format!("{REPAIR} --json"));

@@ -14,6 +14,8 @@ use test_support::sqs::{Entry, EntryFault, Fault, Sqs};
 use crate::fixture::{App, STEP, Started, book, start};
 use crate::guest::sdk_config;
 
+mod joining;
+mod moves;
 mod runs;
 
 const QUEUE: &str = "orders.fifo";

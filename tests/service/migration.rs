@@ -242,3 +242,13 @@ async fn only_a_file_with_the_key_changes_the_wait_for_predecessors() {
     assert_eq!(deployment.migrate(&deployment.file("", "wait-for-predecessors = true")).await, "");
     assert_eq!(is_waiting().await, ["true"]);
 }
+
+#[tokio::test]
+async fn the_file_declares_a_queue_as_taken_over() {
+    let deployment = Deployment::new().await;
+
+    assert_eq!(deployment.migrate(&deployment.file("", "taken-over-queue = 'https://sqs/1/orders.fifo'")).await, "");
+
+    let declared = "SELECT unnest(taken_over_queues) FROM inbox.outbox_identity";
+    assert_eq!(deployment.app.texts(declared).await, ["orders.fifo"]);
+}

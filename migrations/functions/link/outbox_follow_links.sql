@@ -5,7 +5,9 @@
 --   1 the queue      2 SOURCE-ID      3 `queue`, `topic`, `run` or `skip`      4 the time of its creation, or `-`
 --   5 the predecessor's id      6 when that was first tried, in microseconds
 --   7 its aggregate type        8 its event type
--- The first message of an aggregate ends with field 4.
+--   9 its former queue          10 the time of field 6, which is then 0
+-- The first message of an aggregate ends with field 4. Only a message whose route has moved to another queue has
+-- the last two, and `-` stands for each type that it had no room for.
 --
 -- What is lacking belongs to the aggregate, and not to the message that named it. So a message that is
 -- discarded, or dropped as a replay, passes its wait on to its successor.
@@ -20,6 +22,8 @@ DECLARE
     message outbox_incoming;
     doubtful integer[];
     place integer;
+    fields text[];
+    sent record;
     lacking record;
 BEGIN
     -- The usual message has its predecessor, nothing is awaited in its aggregate, and it is no first of its kind.
@@ -65,10 +69,15 @@ BEGIN
         END IF;
 
         IF split_part(message.link, ' ', 5) <> '' AND outbox_lacks_predecessor(message) THEN
-            INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state, event_type, is_from_topic, is_from_run)
-            VALUES (message.aggregate_id, message.source, split_part(message.link, ' ', 5)::bigint, 'awaited',
-                    outbox_percent_decode(nullif(split_part(message.link, ' ', 8), '')),
-                    split_part(message.link, ' ', 3) = 'topic', split_part(message.link, ' ', 3) = 'run');
+            fields := string_to_array(message.link, ' ');
+            sent := outbox_predecessor_sent(fields);
+            INSERT INTO outbox_absent (
+                aggregate_id, source, outbox_id, state, event_type, is_from_topic, is_from_run, unread_queue)
+            VALUES (message.aggregate_id, message.source, fields[5]::bigint, 'awaited',
+                    outbox_percent_decode(nullif(fields[8], '-')), fields[3] = 'topic', fields[3] = 'run',
+                    (SELECT r.queue FROM outbox_reading AS r
+                     WHERE r.queue = nullif(sent.queue, '') AND r.stream = '' AND r.since > sent.tried_at
+                       AND fields[3] <> 'topic'));
         END IF;
     END LOOP;
 

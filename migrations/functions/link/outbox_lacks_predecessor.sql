@@ -11,10 +11,9 @@ DECLARE
     -- The two shared a request, so the producer relies on this wait, whatever the inbox's setting.
     is_from_run CONSTANT boolean := link[3] = 'run';
     previous_id CONSTANT bigint := link[5];
-    previous_tried_at CONSTANT timestamptz := to_timestamp(link[6]::bigint / 1000000.0);
     previous_type CONSTANT text := outbox_percent_decode(link[8]);
     unversioned CONSTANT text := regexp_replace(previous_type COLLATE "C", '([.]v[0-9]+)+$', '');
-    own_stream text := '';
+    sent record;
 BEGIN
     -- The inbox has it, had it before its retention, discarded it, or knows that it is missing.
     PERFORM FROM outbox_received AS r
@@ -44,25 +43,34 @@ BEGIN
     END IF;
 
     -- The record of a discard expires without a trace, after 30 days at the earliest.
-    IF previous_tried_at < now() - interval '30 days'
+    sent := outbox_predecessor_sent(link);
+    IF sent.tried_at < now() - interval '30 days'
         AND EXISTS (SELECT FROM outbox_discard AS d WHERE d.event_type IN (unversioned, '*'))
     THEN
         RETURN false;
     END IF;
 
-    -- A subscription may filter out the types that the inbox does not take, or has never seen.
+    -- A subscription may filter out the types that the inbox does not take, or does not expect.
     IF link[3] = 'topic' THEN
         IF EXISTS (SELECT FROM outbox_subscription)
             AND NOT EXISTS (SELECT FROM outbox_subscription AS s WHERE s.event_type = unversioned)
         THEN
             RETURN false;
         END IF;
-        own_stream := outbox_stream(message.source, outbox_percent_decode(link[7]), previous_type);
+        RETURN coalesce(
+            outbox_expected_since(message, sent.queue, outbox_percent_decode(link[7]), previous_type) <= sent.tried_at,
+            false);
     END IF;
 
-    -- What was sent before the inbox joined went to another consumer, or to none.
-    RETURN EXISTS (SELECT FROM outbox_reading AS r
-                   WHERE r.queue = link[1] AND r.stream = own_stream AND r.since <= previous_tried_at);
+    -- A former queue that the inbox has never read was another consumer's. What was sent before its first read
+    -- went to an earlier consumer or was lost, and only an operator knows which. An operator cannot say that
+    -- of a queue without a name, as from a caller of outbox_receive that passes no eventSourceARN.
+    RETURN EXISTS (
+        SELECT FROM outbox_reading AS r
+        WHERE r.queue = sent.queue AND r.stream = ''
+          AND (r.since <= sent.tried_at
+               OR EXISTS (SELECT FROM outbox_identity AS i
+                          WHERE i.awaits_unread AND sent.queue <> ALL (i.taken_over_queues || ''::text))));
 END
 $$;
 

@@ -4,6 +4,9 @@
 -- A late message is admitted if none of its successors was tried. Any other stays a gate, but it too stands
 -- before the untried ones, so they never pass it (P10).
 --
+-- The wait's gate is the first untried successor of any late message. So nothing before that gate has to move, or
+-- is read.
+--
 -- The caller holds the aggregate's guard. A move takes about a millisecond, so a caller that has little time
 -- sets `max_messages`, and leaves a longer aggregate to outbox_place_next.
 --
@@ -19,22 +22,23 @@ DECLARE
     new_id bigint;
     gate_id bigint;
 BEGIN
-    IF NOT EXISTS (SELECT FROM outbox_wait AS w WHERE w.aggregate_id = aggregate)
-        OR EXISTS (SELECT FROM outbox_absent AS a WHERE a.aggregate_id = aggregate AND a.state = 'awaited')
-    THEN
+    SELECT w.message_id INTO gate_id FROM outbox_wait AS w WHERE w.aggregate_id = aggregate;
+    IF NOT FOUND OR EXISTS (SELECT FROM outbox_absent AS a WHERE a.aggregate_id = aggregate AND a.state = 'awaited') THEN
         RETURN;
     END IF;
 
     -- A claim skips these rows, and later finds none under the id that it saw.
     unfinished := ARRAY(
         SELECT o.id FROM outbox AS o
-        WHERE (o.aggregate_id, o.id) > (aggregate, 0) AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
+        WHERE (o.aggregate_id, o.id) >= (aggregate, gate_id)
+          AND (o.aggregate_id, o.id) <= (aggregate, 9223372036854775807)
           AND o.status IN ('pending', 'processing', 'dead')
         ORDER BY o.aggregate_id, o.id LIMIT max_messages + 1 FOR UPDATE);
     IF cardinality(unfinished) > max_messages THEN
         RETURN;
     END IF;
-    SELECT coalesce(max(u.id), 0) INTO last_tried_row FROM unnest(unfinished) AS u (id) WHERE NOT outbox_is_untried(u.id);
+    SELECT coalesce(max(u.id), gate_id - 1) INTO last_tried_row
+    FROM unnest(unfinished) AS u (id) WHERE NOT outbox_is_untried(u.id);
 
     WITH plan AS MATERIALIZED (
         SELECT * FROM outbox_reorder_plan(aggregate, last_tried_row)
@@ -58,11 +62,12 @@ BEGIN
         new_id := outbox_reorder_move(moved_id);
     END LOOP;
 
-    -- The new head may have been parked behind a message that now follows it.
+    -- The first of these messages may have been parked behind a message that now follows it.
     UPDATE outbox AS o SET parked = false, available_at = now()
     WHERE o.parked AND o.id = (
         SELECT h.id FROM outbox AS h
-        WHERE (h.aggregate_id, h.id) > (aggregate, 0) AND (h.aggregate_id, h.id) <= (aggregate, 9223372036854775807)
+        WHERE (h.aggregate_id, h.id) >= (aggregate, gate_id)
+          AND (h.aggregate_id, h.id) <= (aggregate, 9223372036854775807)
           AND h.status IN ('pending', 'processing', 'dead')
         ORDER BY h.aggregate_id, h.id LIMIT 1);
 END

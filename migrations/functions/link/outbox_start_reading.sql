@@ -1,4 +1,4 @@
--- Without this call, the first arrival sets the time, and the loss of the very first message goes unnoticed.
+-- Without this call, the first arrival sets the time, and an earlier loss looks like another consumer's message.
 --
 -- Execute: receiver
 CREATE OR REPLACE FUNCTION outbox_start_reading(queue_name text) RETURNS void
@@ -9,4 +9,4 @@ END
 $$;
 
 COMMENT ON FUNCTION outbox_start_reading IS
-    'Call it before the first receive from a queue. The inbox awaits no predecessor that was sent earlier';
+    'Call it before the first receive from a queue. What is sent from then on is meant for this inbox';

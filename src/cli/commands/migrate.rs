@@ -13,6 +13,7 @@ use crate::config::system::installation::{Installation, check_place, fix_drift};
 use crate::config::system::{System, findings, unused_keys};
 use crate::display::sentence::{safe, sentence};
 use crate::inbox::subscription::{self, Subscription};
+use crate::inbox::takeover;
 use crate::registry::services;
 use crate::schema::role_prefix::{self, PrefixOrigin};
 use crate::schema::{RolesError, Script};
@@ -84,7 +85,7 @@ fn print(wanted: &Installation, database: &DatabaseArgs, output: Output) -> anyh
         script.consumer()
     } else if wanted.is_inbox {
         let script = script.require_apply(wanted.requires_apply).wait_for_predecessors(wanted.waits_for_predecessors);
-        script.event_types(event_types.as_deref()).inbox(prefix)
+        script.taken_over_queues(&wanted.taken_over_queues).event_types(event_types.as_deref()).inbox(prefix)
     } else {
         script.apply_for(&wanted.required_types, &wanted.waived_types).outbox(prefix)
     };
@@ -137,6 +138,7 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
 
     if wanted.is_inbox {
         text += set_waiting(&store, wanted.waits_for_predecessors, &mut document).await?;
+        text += &take_over(&store, &wanted.taken_over_queues, &mut document).await?;
     }
 
     if let Some(event_types) = wanted.event_types {
@@ -216,6 +218,19 @@ async fn set_waiting(
     } else {
         "\nit does not wait for predecessors: later messages can overtake a lost one"
     })
+}
+
+/// Declares these queues as taken over. Returns a line about each that was not declared yet.
+async fn take_over(store: &Store, queues: &[String], document: &mut serde_json::Value) -> anyhow::Result<String> {
+    let mut text = String::new();
+    for queue in takeover::declare_missing(store, queues).await? {
+        text = format!("{text}\n{} is taken over: the inbox expects nothing from before its first read", safe(queue));
+    }
+
+    if !queues.is_empty() {
+        document["taken_over_queues"] = json!(queues);
+    }
+    Ok(text)
 }
 
 /// Sets which messages need `outbox_apply`, and returns the lines that say so.

@@ -68,7 +68,7 @@ pub(crate) struct ReconcileArgs {
     /// Only messages created since this time or within this duration, for example 7d
     #[arg(long, help_heading = FILTERS, value_name = "TIME|DURATION", value_parser = moment)]
     since: Option<Moment>,
-    /// Also the messages that a fixed `reconcile-since`, an acknowledged discard or an earlier repair excludes
+    /// Also the messages that a fixed `reconcile-since`, a takeover, an acknowledged discard or an earlier repair excludes
     #[arg(long, help_heading = FILTERS, conflicts_with = "every")]
     include_excluded: bool,
     /// Repeat at this interval until SIGTERM, SIGINT or SIGHUP, and export the totals as metrics

@@ -63,12 +63,16 @@ pub(crate) struct RestoreArgs {
     /// A schema of this database to leave as it is; repeatable
     #[arg(long, value_name = "SCHEMA", value_parser = name)]
     ignore_schema: Vec<String>,
-    /// Also store what a fixed `reconcile-since`, an acknowledged discard or an earlier repair excludes
+    /// Also store what a fixed `reconcile-since`, a takeover, an acknowledged discard or an earlier repair excludes
     #[arg(long)]
     include_excluded: bool,
     /// Store an aggregate's later messages even if `since` or a type leaves out an earlier one that the inbox lacks
     #[arg(long)]
     allow_gaps: bool,
+    /// Confirm that no earlier consumer has handled what was sent before an inbox first read its queue, and store
+    /// that too; --yes does not say that
+    #[arg(long)]
+    not_taken_over: bool,
     /// Confirm that this database is the original, and no copy for a rehearsal; --yes does not say that
     #[arg(long)]
     original: bool,
@@ -123,7 +127,11 @@ pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Outp
         ignored_sources: args.ignore_source.into_iter().collect(),
         ignored_schemas: args.ignore_schema.into_iter().collect(),
         event_types,
-        overrides: Overrides { includes_excluded: args.include_excluded, allows_gaps: args.allow_gaps },
+        overrides: Overrides {
+            includes_excluded: args.include_excluded,
+            allows_gaps: args.allow_gaps,
+            is_first_consumer: args.not_taken_over,
+        },
     };
 
     let (mut restore, plan) = Box::pin(Restore::plan(request)).await.map_err(failure)?;

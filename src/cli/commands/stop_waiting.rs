@@ -10,18 +10,21 @@ use crate::cli::resolve::confirm;
 use crate::config::input::name::Name;
 use crate::config::input::values::not_blank;
 use crate::config::options::database::DatabaseArgs;
+use crate::config::options::migrate::queue_name;
 use crate::display::gates::aggregates;
 use crate::display::text::one_line;
 use crate::inbox;
 use crate::operator::stop_waiting::{Awaited, CONSEQUENCE, EARLIER_LOSSES, Stopped, awaited, stop_waiting};
 use crate::store::Store;
 
+mod takeover;
+
 /// Maximum aggregates of each list in text output; JSON has them all.
 const LISTED: usize = 20;
 
 /// Which aggregates go on without their missing messages.
 #[derive(Args, Debug)]
-#[command(group = ArgGroup::new("waits").args(["aggregates", "all"]).required(true))]
+#[command(group = ArgGroup::new("waits").args(["aggregates", "all", "taken_over_queue"]).required(true))]
 pub(crate) struct StopWaitingArgs {
     /// The aggregates whose missing messages are gone for good
     #[arg(value_name = "AGGREGATE_ID", value_parser = Name::parse)]
@@ -29,6 +32,10 @@ pub(crate) struct StopWaitingArgs {
     /// Every aggregate that awaits a message now
     #[arg(long)]
     all: bool,
+    /// Declare for good that an earlier consumer has handled all that was sent to this SQS queue before the inbox
+    /// first read it, and end the waits for those messages. Its name or URL
+    #[arg(long, value_name = "QUEUE", value_parser = queue_name)]
+    taken_over_queue: Option<String>,
     /// Reason, for the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank, required_unless_present = "dry_run")]
     reason: Option<String>,
@@ -61,6 +68,10 @@ pub(crate) async fn execute(args: StopWaitingArgs, database: &DatabaseArgs, outp
         inbox::is_inbox(&store).await?,
         "this is an outbox, and only an inbox waits for predecessors: select one with --service or --schema"
     );
+
+    if let Some(queue) = args.taken_over_queue.clone() {
+        return takeover::execute(&store, &queue, args, output).await;
+    }
 
     let named = Vec::from_iter(Name::resolve_all(&args.aggregates, &store).await?);
     let waits = awaited(&store, (!args.all).then_some(named.as_slice())).await?;

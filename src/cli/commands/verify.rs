@@ -115,8 +115,8 @@ fn changes(QueueChanges { total, first, .. }: &QueueChanges) -> String {
         [aggregate, change.id.to_string(), from, change.later_id.to_string(), to]
     });
     format!(
-        "{}\n\n{total} sent to more than one queue{}: there is no order between queues; unless the first was empty \
-         before the change, look for late messages at the consumers",
+        "{}\n\n{total} sent to more than one queue{}: only an inbox that reads both keeps their order; \
+         for other consumers, look for late messages, unless the first queue was empty before the change",
         text::table(["aggregate", "message", "queue", "next message", "next queue"], rows),
         listed(first.len(), *total)
     )

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::config::input::values::{boolean, name};
+use crate::config::input::values::{bare, boolean, name};
 use crate::schema::RolePrefix;
 
 /// In a list of event types, this stands for all.
@@ -33,6 +33,10 @@ pub(crate) struct MigrateArgs {
     #[arg(long, requires = "inbox", value_name = "BOOL", value_parser = boolean)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) wait_for_predecessors: Option<bool>,
+    /// With --inbox: declare for good that an earlier consumer has handled all that was sent to this SQS queue before
+    /// the inbox first reads it, so that the inbox waits for none of that. Its name or URL; repeatable
+    #[arg(long, requires = "inbox", value_name = "QUEUE", value_parser = queue_name)]
+    pub(crate) taken_over_queue: Vec<String>,
     /// In an outbox: the service's own handler applies this aggregate type, once and in order, without a copy
     /// in an inbox; repeatable. With --roles, this adds `PREFIX_handler`
     #[arg(long, conflicts_with_all = ["inbox", "consumer"], value_name = "AGGREGATE_TYPE", value_parser = name)]
@@ -64,6 +68,19 @@ fn event_type(text: &str) -> Result<String, String> {
         return Err("expected one whole name, not a list or a pattern: give each event type separately".to_owned());
     }
     Ok(name)
+}
+
+/// The name of a FIFO queue, from that name or from its URL or ARN.
+pub(crate) fn queue_name(text: &str) -> Result<String, String> {
+    let address = bare(text).trim_end_matches('/');
+    let name = address.rsplit(['/', ':']).next().unwrap_or_default();
+    let is_one_queue = !address.contains(|c: char| c == ',' || c.is_whitespace()) && !address.contains(":sns:");
+
+    if is_one_queue && name.strip_suffix(".fifo").is_some() {
+        Ok(name.to_owned())
+    } else {
+        Err("expected the name or URL of one SQS FIFO queue, such as orders.fifo".to_owned())
+    }
 }
 
 /// The roles, and the logins that get them.

@@ -8,6 +8,7 @@ use crate::config::input::values::{Span, bare, boolean};
 use crate::config::options::usage::BadUsage;
 use crate::display::sentence::sentence;
 use crate::inbox::subscription::{self, Subscription};
+use crate::inbox::takeover;
 use crate::model::check::{Check, State};
 use crate::model::event_type::unversioned;
 use crate::publisher::Destination;
@@ -324,6 +325,8 @@ pub(crate) async fn stored_settings(inbox: &Part, store: &Store) -> anyhow::Resu
         "has another `require-apply`"
     } else if wants_waiting == Some(!schema::waits_for_predecessors(store).await?) {
         "has another `wait-for-predecessors`"
+    } else if !takeover::undeclared(store, &inbox.taken_over_queues()).await?.is_empty() {
+        "has another `taken-over-queue`"
     } else {
         let finding = format!(
             "{} also takes {}: add that to the file, or name each of the other types in {}",

@@ -26,6 +26,7 @@ pub(crate) struct Installation {
     pub(crate) requires_apply: Option<bool>,
     /// `None` keeps the inbox's setting.
     pub(crate) waits_for_predecessors: Option<bool>,
+    pub(crate) taken_over_queues: Vec<String>,
     pub(crate) required_types: Vec<String>,
     pub(crate) waived_types: Vec<String>,
     /// `None` keeps the inbox's list.
@@ -51,6 +52,7 @@ impl Installation {
             removed_services: args.remove_service,
             requires_apply: args.require_apply.or(part.is_inbox().then_some(true)),
             waits_for_predecessors: args.wait_for_predecessors.or(part.is_inbox().then_some(true)),
+            taken_over_queues: args.taken_over_queue,
             event_types: sets_event_types.then(|| Subscription::new(if takes_all { &[] } else { &args.event_type })),
             keeps_event_types: system.has_file,
             grants: args.roles.grants(system, part, RoleSet::of(is_inbox, &args.require_apply_for), wants_roles)?,

@@ -76,6 +76,7 @@ pub(super) fn levels(key: &str) -> &'static [Level] {
         | "kafka-content-type"
         | "require-apply"
         | "subscribed-to"
+        | "taken-over-queue"
         | "wait-for-predecessors" => &[Inbox],
         "queue-url" | "route" | "webhook" | "embedded-handler" | "roles" | "to" | "another" | "remove-service" => {
             &[Outbox, Inbox]

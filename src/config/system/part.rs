@@ -8,7 +8,7 @@ use super::settings::{self, Settings, written};
 use super::unused_keys::WrittenKey;
 use crate::config::input::values::{boolean, entries, words};
 use crate::config::options::database::DatabaseArgs;
-use crate::config::options::migrate::ALL_EVENT_TYPES;
+use crate::config::options::migrate::{ALL_EVENT_TYPES, queue_name};
 use crate::config::options::routing::{self, DeclaredRoute, RoutingArgs};
 use crate::config::options::run::{Job, ReceiveArgs, RunArgs};
 use crate::config::options::usage::BadUsage;
@@ -159,6 +159,12 @@ impl Part {
     /// The aggregate types of an outbox that are declared to share no aggregate id.
     pub(crate) fn disjoint_types(&self) -> &[String] {
         written(&self.settings, "disjoint-aggregate-ids")
+    }
+
+    /// The names of the queues that an inbox has taken over, apart from those whose variable is not set.
+    pub(crate) fn taken_over_queues(&self) -> Vec<String> {
+        let queues = written(&self.settings, "taken-over-queue").iter().filter(|queue| !queue.contains("${"));
+        queues.filter_map(|queue| queue_name(queue).ok()).collect()
     }
 
     /// Empty for an outbox, and for an inbox that takes all.

@@ -222,6 +222,7 @@ fn operator() -> Vec<Probe> {
         run("unskip", query_file!("src/operator/sql/unskip.sql", 0, "", "")),
         run("reorder", query_file!("src/operator/sql/reorder.sql", "", "", "", true)),
         explain("stop waiting", query_file!("src/operator/sql/stop_waiting.sql", "", "", "")),
+        explain("take a queue over", query_file!("src/inbox/sql/take_over.sql", "", "", "")),
         run("audit a view", query_file!("src/operator/sql/view.sql", 0, "")),
         run("acknowledge gaps", query_file!("src/inbox/sql/acknowledge.sql", "", "", "")),
         run("acknowledge discards", query_file!("src/inbox/sql/discards_acknowledge.sql", NO_TEXTS, "", "")),
@@ -257,6 +258,10 @@ fn handlers() -> Vec<Probe> {
         run("end a call", query_file!("src/inbox/handler/sql/end_call.sql", 0, 0, false, "", "")),
         run("declare remote types", query_file!("src/inbox/handler/sql/declare_remote_types.sql", NO_TEXTS, NO_TEXTS)),
         explain("admit a service", query_file!("src/registry/sql/service_admit.sql", "", NO_TEXTS, false)),
+        explain(
+            "declare handled types",
+            query_file!("src/inbox/sql/declare_handled_types.sql", NO_TEXTS, NO_TEXTS, NO_TEXTS),
+        ),
         run("read earlier tries", query_file!("src/dispatcher/sql/tries.sql", NO_IDS, NO_TIMES)),
     ]
 }

@@ -140,6 +140,8 @@ impl Candidates {
             Some(Reason::Filtered)
         } else if obeys && self.past_discards.is_acknowledged(message) {
             Some(Reason::Acknowledged)
+        } else if obeys && sides.first_reads.is_taken_over(message) {
+            Some(Reason::TakenOver)
         } else if obeys && absence == Some(Absence::Excluded) || sides.scope.excludes(message.created_at) {
             Some(Reason::Excluded)
         } else {
@@ -249,7 +251,7 @@ pub(super) async fn exempt_erased(sides: &Sides, messages: &mut [(Candidate, Loo
     Ok(())
 }
 
-/// Exempts a recent message that entered the queue behind its successors, whose arrival then says nothing about it.
+/// Exempts a recent message that is not ahead of its successors in one queue, so their arrival says nothing about it.
 pub(super) async fn exempt_sent_late(sides: &Sides, messages: &mut [(Candidate, Lookup)]) -> Result<(), StoreError> {
     let overtaken = messages
         .iter()

@@ -35,7 +35,7 @@ pub(crate) enum MessageStanding<'a> {
     Unsent,
     /// Sent or not, the inbox's list lacks its event type.
     Discarded,
-    /// Sent, not received, and left out on purpose: by that list, an acknowledgement, or a fixed start.
+    /// Sent, not received, and left out on purpose: by that list, an acknowledgement, a takeover, or a fixed start.
     Excluded,
     /// Created before the scope's `since`, and received.
     OlderReceived,
@@ -46,7 +46,10 @@ pub(crate) enum MessageStanding<'a> {
 impl<'a> Observation<'a> {
     /// `None` if the message was skipped or given up, only the consumer has it, or its records cannot tell.
     pub(super) fn of(candidate: &'a Candidate, lookup: &'a Lookup) -> Option<Self> {
-        let is_excluded = matches!(candidate.excuse, Some(Reason::Filtered | Reason::Acknowledged | Reason::Excluded));
+        let is_excluded = matches!(
+            candidate.excuse,
+            Some(Reason::Filtered | Reason::Acknowledged | Reason::Excluded | Reason::TakenOver)
+        );
         let standing = match (candidate.origin, lookup.state) {
             (_, State::Expired | State::LegacyMark) => return None,
             (_, State::Absent | State::Overtaken) if candidate.excuse == Some(Reason::Abandoned) => return None,

@@ -187,12 +187,13 @@ impl Pair {
         mut reconciliation: Reconciliation,
         follows_up: bool,
     ) -> Result<Verdict, ReconcileError> {
-        const NOT_DUE: [Reason; 9] = [
+        const NOT_DUE: &[Reason] = &[
             Reason::Filtered,
             Reason::NotMeant,
             Reason::Acknowledged,
             Reason::Excluded,
             Reason::Abandoned,
+            Reason::TakenOver,
             Reason::Owed,
             Reason::Unsent,
             Reason::Skipped,

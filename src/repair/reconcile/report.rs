@@ -115,6 +115,8 @@ pub enum Reason {
     Excluded,
     /// The inbox waited for it, and an operator has ended the wait.
     Abandoned,
+    /// The inbox lacks it, and has taken its queue over from an earlier consumer since it was sent.
+    TakenOver,
 }
 
 impl std::fmt::Display for Reason {
@@ -134,6 +136,7 @@ impl std::fmt::Display for Reason {
             Self::Acknowledged => "discarded before the inbox took their type, and acknowledged",
             Self::Excluded => "excluded by a fixed `reconcile-since`, or by an earlier repair",
             Self::Abandoned => "given up by an operator, who has ended the wait",
+            Self::TakenOver => "sent before the inbox took their queue over",
         })
     }
 }

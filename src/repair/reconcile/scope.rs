@@ -28,7 +28,7 @@ pub struct Scope {
     pub older_than: Duration,
     /// A fixed `reconcile-since`. The consumer is not meant to get older messages that it lacks.
     pub(crate) excluded_before: Option<DateTime<Utc>>,
-    /// Overrides that, the acknowledged discards, and the exclusions of earlier repairs.
+    /// Overrides that, a takeover, the acknowledged discards, and the exclusions of earlier repairs.
     pub(crate) includes_excluded: bool,
 }
 

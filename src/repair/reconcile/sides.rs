@@ -9,6 +9,7 @@ use super::report::Parties;
 use super::scope::{Period, Scope};
 use super::{consumer, server};
 use crate::inbox::subscription::{self, Subscription};
+use crate::inbox::takeover::FirstReads;
 use crate::inspect::surroundings::Surroundings;
 use crate::registry::consumers;
 use crate::store::Store;
@@ -47,6 +48,7 @@ pub(super) struct Sides {
     /// The consumer is not expected to have other event types.
     pub(super) subscription: Subscription,
     pub(super) expectation: Expectation,
+    pub(super) first_reads: FirstReads,
     pub(super) subject: Subject,
     pub(super) parties: Parties,
     pub(super) at_producer: Period,
@@ -102,8 +104,12 @@ impl Sides {
             started_at: ours.now,
             since: scope.since.map(|since| since.resolve(ours.now)),
         };
+        let subject = consumer::subject(&consumer, table, name, source).await.map_err(Consumer)?;
+        let first_reads =
+            if subject.can_wait { FirstReads::read(&consumer).await.map_err(Consumer)? } else { FirstReads::default() };
         Ok(Self {
-            subject: consumer::subject(&consumer, table, name, source).await.map_err(Consumer)?,
+            subject,
+            first_reads,
             at_producer: scope.period(ours.now),
             at_consumer: scope.period(theirs.now),
             is_producer_standby: ours.is_standby,

@@ -2,6 +2,9 @@
 //!
 //! A queue delivers all that is sent to it. So if an inbox waits for a message through a queue, it reads that queue,
 //! and every message that went there since it began to do so is meant for it. A topic can filter, so it proves nothing.
+//!
+//! A wait for a message from before the first read proves nothing either, since an earlier consumer may have handled
+//! that message. It is *in doubt* until the operator has said.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +12,10 @@ use chrono::{DateTime, Utc};
 
 use super::ReconcileError::{self, Consumer, Producer};
 use super::absent;
+use super::joining::is_sent_before;
 use super::producer::{self, Written};
 use super::server::{self, PAGE};
+use crate::inbox::takeover::FirstReads;
 use crate::message::MessageId;
 use crate::schema::waits_for_predecessors;
 use crate::store::{Store, StoreError, failed};
@@ -44,20 +49,27 @@ pub(crate) struct Waits {
     aggregates: BTreeSet<String>,
     /// The queues to which awaited messages went.
     queues: BTreeSet<String>,
-    /// When the inbox began to read each queue.
-    read_since: BTreeMap<String, DateTime<Utc>>,
+    first_reads: FirstReads,
+    /// The operator has said that no earlier consumer has handled the messages in doubt.
+    is_first_consumer: bool,
     /// The inbox has `wait-for-predecessors = false`.
     is_off: bool,
 }
 
 impl Waits {
-    pub(crate) async fn read(outbox: &Store, inbox: &Store, source: &str) -> Result<Self, ReconcileError> {
+    pub(crate) async fn read(
+        outbox: &Store,
+        inbox: &Store,
+        source: &str,
+        is_first_consumer: bool,
+    ) -> Result<Self, ReconcileError> {
         if !absent::is_readable(inbox).await.map_err(Consumer)? {
             return Ok(Self::default());
         }
         let is_waiting = waits_for_predecessors(inbox).await.map_err(failed("read the inbox's settings"));
         let is_off = !is_waiting.map_err(Consumer)?;
-        let mut waits = Self { read_since: read_since(inbox).await.map_err(Consumer)?, is_off, ..Self::default() };
+        let first_reads = FirstReads::read(inbox).await.map_err(Consumer)?;
+        let mut waits = Self { first_reads, is_first_consumer, is_off, ..Self::default() };
 
         let mut after = (String::new(), 0);
         loop {
@@ -82,7 +94,7 @@ impl Waits {
                 _ => AtProducer::Gone,
             };
 
-            if !awaited.is_from_topic {
+            if !awaited.is_from_topic && !message.is_some_and(|message| self.is_in_doubt(message)) {
                 self.aggregates.insert(awaited.aggregate_id.clone());
                 // A resend can take a topic's message through a queue.
                 let destination = message.and_then(|message| message.queue.clone());
@@ -122,23 +134,27 @@ impl Waits {
         self.is_awaited_through_queue(message) || self.was_reading(message)
     }
 
-    fn is_awaited_through_queue(&self, message: &Written) -> bool {
-        self.get(message).is_some_and(|awaited| !awaited.is_from_topic)
+    /// Whether only the operator can say if this absent message is meant for the inbox.
+    pub(crate) fn is_in_doubt(&self, message: &Written) -> bool {
+        !self.is_first_consumer && self.first_reads.is_in_doubt(message)
     }
 
-    /// The inbox decides by the same two times whether to wait for a message.
+    /// The earliest time at which the inbox could have had this message. `None` unless it is sent.
+    pub(crate) fn due_at(&self, message: &Written) -> Option<DateTime<Utc>> {
+        message.done_at.map(|sent_at| self.first_reads.first_read(message).map_or(sent_at, |time| time.max(sent_at)))
+    }
+
+    fn is_awaited_through_queue(&self, message: &Written) -> bool {
+        self.get(message).is_some_and(|awaited| !awaited.is_from_topic) && !self.is_in_doubt(message)
+    }
+
+    /// As its queue's first consumer, the inbox counts as having read that queue from the start.
     fn was_reading(&self, message: &Written) -> bool {
         let Some(queue) = &message.queue else { return false };
-        let unnamed = || self.read_since.get(UNNAMED_QUEUE).filter(|_| self.queues.contains(queue));
-        let since = self.read_since.get(queue).or_else(unnamed);
-        since.is_some_and(|since| Some(*since) <= message.first_tried_at.or(message.done_at))
+        let unnamed = || self.first_reads.times.get(UNNAMED_QUEUE).filter(|_| self.queues.contains(queue));
+        let first_read = self.first_reads.times.get(queue).or_else(unnamed);
+        first_read.is_some_and(|time| self.is_first_consumer || !is_sent_before(message, *time))
     }
-}
-
-async fn read_since(inbox: &Store) -> Result<BTreeMap<String, DateTime<Utc>>, StoreError> {
-    let query = sqlx::query_file!("src/repair/reconcile/sql/reading.sql");
-    let rows = query.map(|row| (row.queue, row.since)).fetch_all(server::read_only(inbox)).await;
-    rows.map(BTreeMap::from_iter).map_err(failed("list the inbox's queues"))
 }
 
 /// The next page. Each message counts as gone until the outbox has shown otherwise.

@@ -178,16 +178,19 @@ impl Backfill {
     /// Tells the messages that it stores, or would store if it could do anything. Use it for one comparison.
     ///
     /// With group batching, a message can be done before an earlier one is. It would be stored without its link, and
-    /// take effect first (P10). So it is left to its queue, or to a later run.
+    /// take effect first (P10). So it is left to its queue, or to a later run. So is a message behind one that an
+    /// earlier consumer may have handled.
     pub(super) fn selection(&self) -> impl FnMut(Observation<'_>) -> bool {
         let (survey, extent) = (&self.comparison.survey, self.extent());
-        let mut aggregate_with_unsent = None;
+        let mut stopped_aggregate = None;
         move |observation| match (observation.standing, extent) {
-            (MessageStanding::Unsent, _) => {
-                aggregate_with_unsent = Some(observation.message.aggregate_id.clone());
+            _ if observation.standing == MessageStanding::Unsent
+                || extent == Extent::Waiting && survey.is_in_doubt(observation) =>
+            {
+                stopped_aggregate = Some(observation.message.aggregate_id.clone());
                 false
             }
-            _ if aggregate_with_unsent.as_ref() == Some(&observation.message.aggregate_id) => false,
+            _ if stopped_aggregate.as_ref() == Some(&observation.message.aggregate_id) => false,
             (MessageStanding::Absent { .. }, Extent::Waiting) => survey.completes_wait(observation),
             (MessageStanding::Absent { .. }, Extent::All | Extent::Nothing) => survey.is_meant(observation.message),
             _ => false,

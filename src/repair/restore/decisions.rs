@@ -356,6 +356,11 @@ pub(super) fn left_out(backfill: &Backfill) -> Vec<String> {
              add --include-excluded",
         ),
         (
+            not_compared(Reason::TakenOver),
+            "of the messages that it lacks were sent before it took their queue over, and are left out. To store them, \
+             add --include-excluded",
+        ),
+        (
             not_compared(Reason::Excluded),
             "of the messages that it lacks are excluded by a fixed `reconcile-since` or by an earlier repair. To \
              store them, add --include-excluded",

@@ -139,7 +139,8 @@ impl Link {
     /// Call it before a comparison, which then shows whether an awaited message has arrived since.
     pub(super) async fn read_waits(&mut self) -> Result<(), RestoreError> {
         if self.has_inbox {
-            let waits = Box::pin(Waits::read(&self.producer.store, &self.consumer.store, &self.source)).await;
+            let (outbox, inbox) = (&self.producer.store, &self.consumer.store);
+            let waits = Box::pin(Waits::read(outbox, inbox, &self.source, self.overrides.is_first_consumer)).await;
             self.waits = Arc::new(waits.map_err(|error| self.failed(&error))?);
         }
         Ok(())
@@ -153,7 +154,9 @@ impl Link {
     }
 
     pub(super) fn questions(&self, survey: &Survey) -> Vec<Question> {
-        survey.questions(&self.syntax, &self.producer.locator)
+        let mut questions = survey.questions(&self.syntax, &self.producer.locator);
+        questions.extend(survey.takeover_question(&self.consumer.locator));
+        questions
     }
 
     /// Returns whether there may be more.

@@ -37,6 +37,8 @@ pub(crate) struct Overrides {
     pub(crate) includes_excluded: bool,
     /// It stores an aggregate's later messages, although the operator's filter leaves out an earlier one.
     pub(crate) allows_gaps: bool,
+    /// It stores what was sent before the inbox first read its queue, since no earlier consumer has handled that.
+    pub(crate) is_first_consumer: bool,
 }
 
 /// A service that sends to the restored database, or receives from it.

@@ -23,6 +23,7 @@ use crate::transport::inbox::members;
 
 mod gaps;
 mod order;
+mod takeover;
 
 const MAX_STREAMS: usize = 100_000;
 
@@ -43,6 +44,8 @@ pub(super) struct Counts {
     pub(super) received: u64,
     /// Only those that were first tried before the restore began. Later ones cannot be lost.
     pub(super) missing: u64,
+    /// The missing messages that an earlier consumer of their queue may have handled.
+    in_doubt: u64,
     /// Like `missing`, but the producer knows that the inbox lacks them.
     owed: u64,
     /// Owed messages that a repair leaves, since they are held. They do not count as `owed`.
@@ -56,7 +59,7 @@ pub(super) struct Counts {
     first_received: Option<(DateTime<Utc>, DateTime<Utc>)>,
     /// When the first missing message was sent.
     first_missing: Option<DateTime<Utc>>,
-    /// The same, of those that were sent after the consumer had begun to read their queue.
+    /// When the first of those was due that were sent after the consumer had joined.
     first_lost: Option<DateTime<Utc>>,
     /// Of the missing messages that may be from before the consumer joined: the first time of sending, and of creation.
     first_undated: Option<(DateTime<Utc>, DateTime<Utc>)>,
@@ -195,7 +198,9 @@ impl Survey {
                     counts.missing += 1;
                     counts.first_missing = earlier(counts.first_missing, message.done_at);
                     if had_joined(&self.waits, Observation { message, standing }) {
-                        counts.first_lost = earlier(counts.first_lost, message.done_at);
+                        counts.first_lost = earlier(counts.first_lost, self.waits.due_at(message));
+                    } else if is_in_doubt(&self.waits, Observation { message, standing }) {
+                        counts.in_doubt += 1;
                     } else {
                         counts.add_undated(message);
                     }
@@ -319,6 +324,11 @@ impl Survey {
         self.waits.aggregates().contains(&message.aggregate_id)
             && self.is_meant(message)
             && (had_joined(&self.waits, observation) || self.had_received_by(message.done_at))
+    }
+
+    /// Whether no later message of its aggregate may be stored before the operator has answered for this one.
+    pub(super) fn is_in_doubt(&self, observation: Observation<'_>) -> bool {
+        is_in_doubt(&self.waits, observation)
     }
 
     fn had_received_by(&self, time: Option<DateTime<Utc>>) -> bool {
@@ -586,6 +596,11 @@ impl Survey {
 /// it is from before a change of source.
 fn had_joined(waits: &Waits, Observation { message, standing }: Observation<'_>) -> bool {
     waits.had_joined(message) && !matches!(standing, MessageStanding::Absent { other_source: Some(_), .. })
+}
+
+/// Whether an earlier consumer of its queue may have handled this absent message.
+fn is_in_doubt(waits: &Waits, Observation { message, standing }: Observation<'_>) -> bool {
+    matches!(standing, MessageStanding::Absent { other_source: None, .. }) && waits.is_in_doubt(message)
 }
 
 fn precise(time: DateTime<Utc>) -> String {

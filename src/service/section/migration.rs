@@ -15,6 +15,7 @@ use crate::config::system::installation::{Installation, check_place, fix_drift};
 use crate::config::system::{Part, findings};
 use crate::display::sentence::safe;
 use crate::inbox::subscription::{self, Subscription};
+use crate::inbox::takeover;
 use crate::schema::{self, Membership, Migrated, RoleStanding, RolesError};
 use crate::service::builder::{Service, is_dev};
 use crate::service::error::{Error, ErrorKind};
@@ -92,6 +93,7 @@ impl PartMigration<'_> {
         if let Some(is_waiting) = wanted.waits_for_predecessors.filter(|_| part.has_setting("wait-for-predecessors")) {
             self.try_to(schema::wait_for_predecessors(store, is_waiting).await);
         }
+        self.try_to(takeover::declare_missing(store, &wanted.taken_over_queues).await);
         if let Some(event_types) = &wanted.event_types {
             self.try_to(self.add_event_types(event_types, is_new).await);
             let difference = self.try_to(findings::stored_settings(part, store).await).flatten();

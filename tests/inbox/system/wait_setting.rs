@@ -44,3 +44,14 @@ async fn the_printed_script_sets_it_too() {
     system.bank.sql(&system.ok("migrate --print --service=bank.ledger").stdout).await;
     assert!(!is_waiting(&system).await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_reports_a_taken_over_queue_until_a_migration_has_declared_it() {
+    let system = System::new("taken-over-queue = ['former.fifo']").await;
+    system.ok("migrate");
+    system.ok("check");
+
+    system.bank.sql("UPDATE ledger.outbox_identity SET taken_over_queues = '{}'").await;
+
+    assert_has(&system.run("check"), "bank.ledger has another `taken-over-queue` than the file says");
+}

@@ -51,6 +51,10 @@ pub(super) struct RepairArgs {
     /// Store an aggregate's later messages even if --since or a type leaves out an earlier one that the inbox lacks
     #[arg(long, help_heading = REPAIR, requires = "repair")]
     allow_gaps: bool,
+    /// Confirm that no earlier consumer has handled what was sent before the inbox first read its queue, and store
+    /// that too; --yes does not say that
+    #[arg(long, help_heading = REPAIR, requires = "repair")]
+    not_taken_over: bool,
     /// Reason for the audit log
     #[arg(long, help_heading = REPAIR, value_name = "TEXT", value_parser = not_blank, requires = "repair")]
     reason: Option<String>,
@@ -207,7 +211,11 @@ pub(super) async fn request(jobs: &[Job], args: &RepairArgs) -> anyhow::Result<(
         ignored_sources: args.ignore_source.iter().cloned().collect(),
         ignored_schemas: [].into(),
         event_types: BTreeMap::new(),
-        overrides: Overrides { includes_excluded: jobs[0].pair.scope.includes_excluded, allows_gaps: args.allow_gaps },
+        overrides: Overrides {
+            includes_excluded: jobs[0].pair.scope.includes_excluded,
+            allows_gaps: args.allow_gaps,
+            is_first_consumer: args.not_taken_over,
+        },
     };
     Ok((request, inbox_schema))
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, Utc};
 
-use super::{Question, Stream, Survey, Syntax, Verdict, earlier, had_joined};
+use super::{Question, Stream, Survey, Syntax, Verdict, earlier, had_joined, is_in_doubt};
 use crate::message::MessageId;
 use crate::repair::reconcile::waits::Waits;
 use crate::repair::reconcile::{MessageStanding, Observation};
@@ -42,6 +42,7 @@ struct Trail {
 struct Lacking {
     sent_at: Option<DateTime<Utc>>,
     had_joined: bool,
+    is_in_doubt: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -77,7 +78,11 @@ impl Order {
             self.current = Trail { aggregate_id: message.aggregate_id.clone(), ..Trail::default() };
         }
 
-        let lacking = Lacking { sent_at: message.done_at, had_joined: had_joined(waits, observation) };
+        let lacking = Lacking {
+            sent_at: message.done_at,
+            had_joined: had_joined(waits, observation),
+            is_in_doubt: is_in_doubt(waits, observation),
+        };
         match standing {
             MessageStanding::Received => self.note_received(stream),
             MessageStanding::OlderReceived => {
@@ -135,6 +140,7 @@ impl Survey {
             Verdict::Meant => {
                 let has_received = self.counts().first_received.is_some();
                 lacking.had_joined
+                    || lacking.is_in_doubt
                     || !has_received
                     || self.filter.since.is_some()
                     || self.had_received_by(lacking.sent_at)
