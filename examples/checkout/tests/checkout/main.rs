@@ -3,6 +3,7 @@
 mod bad_day;
 mod end_to_end;
 mod incidents;
+mod moving;
 mod orders;
 mod payments;
 mod programs;
