@@ -136,6 +136,8 @@ defaults:
     # requireApply: false # a new inbox has it; unset or null keeps the inbox's setting
     # Inboxes only: false is for a queue behind an SNS filter on a header or the body.
     # waitForPredecessors: false # unset or null keeps the inbox's setting, which is true at first
+    # Inboxes only: an earlier consumer has handled what was sent to these queues before the inbox first reads them.
+    # takenOverQueues: [orders.fifo]
     # Inboxes only: discard all other types. ["*"] takes all again; unset keeps the inbox's list.
     # eventTypes: [OrderPlaced]
     timeoutSeconds: 280 # keep it below Helm's --timeout, which is 5m by default

@@ -91,7 +91,7 @@ outboxes:
 inboxes:
   billing:
     visibilityTimeout: 30s
-    migration: { waitForPredecessors: true }
+    migration: { waitForPredecessors: true, takenOverQueues: [orders.fifo] }
   shipping:
     database: { secret: shipping-database, schema: shipping }
     webhook: { url: "http://shipping:8000/events" }

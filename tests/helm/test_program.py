@@ -98,6 +98,7 @@ class Program(unittest.TestCase):
                     "--inbox",
                     "--require-apply",
                     "--wait-for-predecessors=true",
+                    "--taken-over-queue=orders.fifo",
                     "--roles=billing",
                 ],
                 "Job/outbox-migration-shard-1": ["migrate", "--another", "--roles=first"],

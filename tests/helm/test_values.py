@@ -178,6 +178,10 @@ class Mistakes(unittest.TestCase):
         shard = {"migration": {"waitForPredecessors": False}}
         self.rejects({"outboxes": {"shard-2": shard}}, "outboxes.shard-2.migration.waitForPredecessors has no effect")
 
+    def test_taken_over_queues_for_an_outbox(self) -> None:
+        shard = {"migration": {"takenOverQueues": ["orders.fifo"]}}
+        self.rejects({"outboxes": {"shard-2": shard}}, "outboxes.shard-2.migration.takenOverQueues has no effect")
+
     def test_require_apply_without_a_migration(self) -> None:
         off, message = {"enabled": False}, "inboxes.billing.migration.requireApply has no effect"
         self.rejects({"defaults": {"migration": off}}, message)

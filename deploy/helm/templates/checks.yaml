@@ -36,6 +36,9 @@
   {{- if and ($own.migration).eventTypes (not (and $isInbox .migration.enabled)) }}
     {{- fail (printf "%s.migration.eventTypes has no effect: remove it, or set it on an inbox whose migration is enabled" .path) }}
   {{- end }}
+  {{- if and ($own.migration).takenOverQueues (not (and $isInbox .migration.enabled)) }}
+    {{- fail (printf "%s.migration.takenOverQueues has no effect: remove it, or set it on an inbox whose migration is enabled" .path) }}
+  {{- end }}
   {{- if and (kindIs "bool" ($own.migration).waitForPredecessors) (not (and $isInbox .migration.enabled)) }}
     {{- fail (printf "%s.migration.waitForPredecessors has no effect: remove it, or set it on an inbox whose migration is enabled" .path) }}
   {{- end }}

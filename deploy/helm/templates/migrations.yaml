@@ -13,6 +13,7 @@
   {{- if kindIs "bool" .migration.waitForPredecessors }}
     {{- $args = append $args (print "--wait-for-predecessors=" .migration.waitForPredecessors) }}
   {{- end }}
+  {{- range .migration.takenOverQueues }}{{ $args = append $args (print "--taken-over-queue=" .) }}{{ end }}
   {{- range .migration.eventTypes }}{{ $args = append $args (print "--event-type=" .) }}{{ end }}
 {{- else }}
   {{- range .migration.requireApplyFor }}{{ $args = append $args (print "--require-apply-for=" .) }}{{ end }}
