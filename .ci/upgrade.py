@@ -3,6 +3,7 @@
 Started by .ci/upgrade. Producers and a consumer run throughout. Until the second upgrade,
 producers, dispatchers and the operator have only the privileges that the release granted.
 Further runs have an inbox as the consumer, and two of them upgrade one side long before the other.
+The last three show that a wait for a predecessor stops no healthy system meanwhile.
 """
 
 import http.server
@@ -15,6 +16,7 @@ import subprocess
 import sys
 import threading
 import time
+import urllib.parse
 import urllib.request
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -40,17 +42,22 @@ HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 type Message = tuple[str, int]
 
 
-def sqs(action: str, **request: object) -> Any:
+def localstack(service: str, body: str, headers: dict[str, str]) -> bytes:
     """One request to LocalStack, which verifies no signature."""
-    headers = {
-        "Authorization": "AWS4-HMAC-SHA256 Credential=test/20250101/us-east-1/sqs/aws4_request,"
-        " SignedHeaders=host, Signature=0",
-        "Content-Type": "application/x-amz-json-1.0",
-        "X-Amz-Target": f"AmazonSQS.{action}",
-    }
-    post = urllib.request.Request(os.environ["AWS_ENDPOINT_URL"], json.dumps(request).encode(), headers)
+    scope = f"test/20250101/us-east-1/{service}/aws4_request"
+    headers |= {"Authorization": f"AWS4-HMAC-SHA256 Credential={scope}, SignedHeaders=host, Signature=0"}
+    post = urllib.request.Request(os.environ["AWS_ENDPOINT_URL"], body.encode(), headers)
     with HTTP.open(post, timeout=TIMEOUT) as response:
-        return json.loads(response.read() or "{}")
+        return bytes(response.read())
+
+
+def sqs(action: str, **request: object) -> Any:
+    headers = {"Content-Type": "application/x-amz-json-1.0", "X-Amz-Target": f"AmazonSQS.{action}"}
+    return json.loads(localstack("sqs", json.dumps(request), headers) or "{}")
+
+
+def sns(action: str, request: dict[str, str]) -> None:
+    localstack("sns", urllib.parse.urlencode({"Action": action, "Version": "2010-03-31", **request}), {})
 
 
 def is_ready(port: int) -> bool:
@@ -76,8 +83,9 @@ class Deployment:
         roles = ", ".join(f"{self.name}_{it}" for it in [*ROLES, *READERS, "responder"])
         cleanup.callback(server.execute, f"DROP ROLE IF EXISTS {roles}")
         cleanup.callback(server.execute, f"DROP DATABASE {self.name} WITH (FORCE)")
-        self.queue = sqs("CreateQueue", QueueName=f"{self.name}.fifo", Attributes={"FifoQueue": "true"})["QueueUrl"]
-        cleanup.callback(sqs, "DeleteQueue", QueueUrl=self.queue)
+        self.queue = self.create_queue(self.name)
+        # Where the next dispatcher sends to.
+        self.destination = self.queue
         self.consumer = cleanup.enter_context(psycopg.connect(self.url(), autocommit=True))
         self.threads = cleanup.enter_context(ThreadPoolExecutor(PRODUCERS + 1))
         self.stop_producing, self.stop_consuming = threading.Event(), threading.Event()
@@ -91,6 +99,11 @@ class Deployment:
         self.deduplication_ids: dict[Message, str] = {}
         self.sources: set[str] = set()
 
+    def create_queue(self, name: str) -> str:
+        url: str = sqs("CreateQueue", QueueName=f"{name}.fifo", Attributes={"FifoQueue": "true"})["QueueUrl"]
+        self.cleanup.callback(sqs, "DeleteQueue", QueueUrl=url)
+        return url
+
     def url(self, role: str = "") -> str:
         url = f"{os.environ['DATABASE_URL'].rpartition('/')[0]}/{self.name}"
         return f"{url}?options=-c%20role%3D{self.name}_{role}" if role else url
@@ -103,7 +116,7 @@ class Deployment:
         print(f"$ {program}: outbox {arguments}", file=self.log, flush=True)
         path = ROOT / "target" / ("debug" if program == TODAY else f"releases/{program}") / "outbox"
         env = {name: value for name, value in os.environ.items() if name.startswith("AWS_")}
-        env |= {"DATABASE_URL": self.url(role), "OUTBOX_QUEUE_URL": self.queue}
+        env |= {"DATABASE_URL": self.url(role), "OUTBOX_QUEUE_URL": self.destination}
         process = subprocess.Popen([path, *arguments.split()], env=env, stdout=self.log, stderr=self.log)
         self.cleanup.enter_context(process)
         self.cleanup.callback(process.kill)
@@ -266,6 +279,7 @@ class WithInbox(Deployment):
     def __init__(self, cleanup: ExitStack) -> None:
         super().__init__(cleanup)
         self.receivers: dict[str, subprocess.Popen[bytes]] = {}
+        self.inbox_queues = [self.queue]
         handle = self.handle
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -302,7 +316,8 @@ class WithInbox(Deployment):
         self.start_receiver(program)
 
     def start_receiver(self, program: str) -> None:
-        receive = f"receive --schema billing --queue-url {self.queue} --concurrency 2 --visibility-timeout 5s"
+        queues = ",".join(self.inbox_queues)
+        receive = f"receive --schema billing --queue-url {queues} --concurrency 2 --visibility-timeout 5s"
         webhook = f"--webhook http://127.0.0.1:{self.server.server_port}/"
         self.receivers[program] = self.serve(program, f"{receive} {webhook}", "")
 
@@ -339,7 +354,7 @@ class WithInbox(Deployment):
 
 
 class InboxFirst(WithInbox):
-    """The documented order. Today's inbox gets messages without a link."""
+    """Today's inbox gets the release's messages."""
 
     TITLE = "the inbox first"
     LOG = "upgrade-inbox-first.log"
@@ -350,7 +365,7 @@ class InboxFirst(WithInbox):
 
 
 class ProducerFirst(WithInbox):
-    """The release's inbox, still on its own schema, gets messages with a link."""
+    """The release's inbox, still on its own schema, gets today's messages."""
 
     TITLE = "the producer first"
     LOG = "upgrade-producer-first.log"
@@ -360,12 +375,102 @@ class ProducerFirst(WithInbox):
         self.upgrade_inbox()
 
 
+class QueueMove(WithInbox):
+    """The upgrade also moves the route to a new queue, with no hold, while the inbox is behind on the old one."""
+
+    TITLE = "with a move to a new queue"
+    LOG = "upgrade-move.log"
+
+    def __init__(self, cleanup: ExitStack) -> None:
+        super().__init__(cleanup)
+        self.new_queue = self.create_queue(f"{self.name}_new")
+        self.inbox_queues.append(self.new_queue)
+
+    def upgrade(self, roles: str) -> None:
+        sqs("SetQueueAttributes", QueueUrl=self.queue, Attributes={"DelaySeconds": "10"})
+        self.destination = self.new_queue
+        super().upgrade(roles)
+
+        [(moved,)] = self.consumer.execute("SELECT count(*) FROM billing.outbox_reordered")
+        self.require(moved > 0, "no message of the new queue has waited for one of the old")
+
+
+class Takeover(WithInbox):
+    """A new inbox takes the queue over from a consumer that has none."""
+
+    TITLE = "with an inbox that takes the queue over"
+    LOG = "upgrade-takeover.log"
+
+    def __init__(self, cleanup: ExitStack) -> None:
+        super().__init__(cleanup)
+        self.has_switched = threading.Event()
+
+    def consume(self) -> None:
+        Deployment.consume(self)
+        if not self.stop_producing.is_set():
+            self.stop_consuming.clear()
+            self.has_switched.set()
+            super().consume()
+
+    def apply(self, message: Message) -> None:
+        if not self.has_switched.is_set():
+            Deployment.apply(self, message)
+
+    def migrate_consumer(self, program: str) -> None:
+        inbox = f"--inbox --schema billing --taken-over-queue {self.queue}"
+        self.command(program, f"migrate {inbox if self.has_switched.is_set() else '--consumer'}")
+
+    def start_receiver(self, program: str) -> None:
+        if self.has_switched.is_set():
+            super().start_receiver(program)
+
+    def upgrade(self, roles: str) -> None:
+        self.stop_consuming.set()
+        self.wait("the earlier consumer stops", self.has_switched.is_set)
+        self.migrate_consumer(TODAY)
+        self.start_receiver(RELEASE)
+        super().upgrade(roles)
+
+    def report(self) -> None:
+        self.command(TODAY, "reconcile --consumer-schema billing --older-than 0s")
+        super().report()
+
+
+class LateSubscriber(WithInbox):
+    """The inbox lists the event type, and is subscribed to the topic only after each aggregate has had a message."""
+
+    TITLE = "with an inbox that subscribes later"
+    LOG = "upgrade-subscriber.log"
+
+    def __init__(self, cleanup: ExitStack) -> None:
+        super().__init__(cleanup)
+        attributes = {"Attributes.entry.1.key": "FifoTopic", "Attributes.entry.1.value": "true"}
+        sns("CreateTopic", {"Name": f"{self.name}.fifo", **attributes})
+        self.destination = f"arn:aws:sns:us-east-1:000000000000:{self.name}.fifo"
+        cleanup.callback(sns, "DeleteTopic", {"TopicArn": self.destination})
+        self.subscribe(self.create_queue(f"{self.name}_other"))
+
+    def subscribe(self, queue: str) -> None:
+        address = sqs("GetQueueAttributes", QueueUrl=queue, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
+        sns("Subscribe", {"TopicArn": self.destination, "Protocol": "sqs", "Endpoint": address})
+
+    def migrate_consumer(self, program: str) -> None:
+        self.command(TODAY, "migrate --inbox --schema billing --event-type e")
+        if program == TODAY:
+            return
+
+        earlier = "SELECT outbox_enqueue('order', format('order-%%s-%%s', n / 5, n %% 5), 'e', '{}')"
+        self.consumer.execute(f"{earlier} FROM generate_series(0, %s) AS n", [5 * PRODUCERS - 1])
+        self.command(RELEASE, "run --drain", "dispatcher")
+        self.subscribe(self.queue)
+
+
 def main() -> None:
     if not {"DATABASE_URL", "AWS_ENDPOINT_URL"} <= os.environ.keys():
         sys.exit("DATABASE_URL and AWS_ENDPOINT_URL are not set: run `make check-upgrade`")
     if subprocess.call([ROOT / ".ci/build-release", RELEASE]) != 0:
         sys.exit(f"could not build {RELEASE}")
-    for kind in [Deployment, WithInbox, InboxFirst, ProducerFirst]:
+    for kind in [Deployment, WithInbox, InboxFirst, ProducerFirst, QueueMove, Takeover, LateSubscriber]:
         with ExitStack() as cleanup:
             kind(cleanup).run()
 
