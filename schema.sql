@@ -6094,6 +6094,8 @@ DECLARE
     fields jsonb;
     parsed record;
     needs_link boolean;
+    keeps_excess boolean;
+    checked record;
     excess record;
 BEGIN
     -- A received message: the limits of SQS do not apply, and outbox_inbox restores its identity.
@@ -6118,6 +6120,15 @@ BEGIN
     -- A stored message that has no room for the link need not make room for it.
     needs_link := (outbox_excess(message.aggregate_type, message.event_type, message.payload,
                                  message.headers, true, NULL)).problem IS NULL;
+    -- A plain INSERT can store a message beyond the limits of SQS, and a handler accepts it. So unless it was
+    -- rejected for its contents, or gets another route, only its new parts have to be within those limits.
+    keeps_excess := coalesce(message.headers ->> 'outbox:body', 'text') = 'text'
+        AND message.error_code IS DISTINCT FROM 'rejected'
+        AND coalesce(changes ->> 'aggregate_type', message.aggregate_type) = message.aggregate_type
+        AND coalesce(outbox_invalid_part(message.aggregate_type, message.aggregate_id, message.event_type,
+                                         message.payload, message.headers, true),
+                     (outbox_excess(message.aggregate_type, message.event_type, message.payload,
+                                    message.headers, false, NULL)).problem) IS NOT NULL;
     IF message.headers ->> 'outbox:body' <> 'text' THEN
         SELECT r.original_payload, r.original_headers, r.original_fields
         INTO body, raw_headers, fields
@@ -6158,10 +6169,25 @@ BEGIN
     message.payload := parsed.payload;
     message.headers := parsed.headers || jsonb_strip_nulls(jsonb_build_object('outbox-cause', cause));
     stored := message;
-    excess := outbox_excess(message.aggregate_type, message.event_type, message.payload,
-                            message.headers, message.ordered AND needs_link, NULL);
-    problem := coalesce(parsed.problem,
-                        excess.problem || '; correct it with `outbox replace` and ' || excess.options);
+
+    -- Without a payload, the contents cannot even be stored.
+    IF keeps_excess AND parsed.payload IS NOT NULL THEN
+        -- A valid value stands for each part that is unchanged.
+        checked := outbox_parse(
+            '-', coalesce(changes ->> 'aggregate_id', '-'), coalesce(changes ->> 'event_type', '-'),
+            coalesce(changes ->> 'payload', '{}'), changes ->> 'headers', '{}', true,
+            is_text OR (changes ->> 'is_text')::boolean);
+        excess := outbox_excess('-', '-', checked.payload, checked.headers, false, NULL);
+    ELSE
+        checked := parsed;
+        excess := outbox_excess(message.aggregate_type, message.event_type, message.payload,
+                                message.headers, message.ordered AND needs_link, NULL);
+    END IF;
+    problem := coalesce(
+        checked.problem,
+        excess.problem || '; correct it with `outbox replace` and ' || excess.options,
+        CASE WHEN octet_length(message.payload::text) + octet_length(message.headers::text) > 4190000
+             THEN 'it would exceed 4 MiB as JSON: provide a smaller payload' END);
 END
 $function$;
 

@@ -100,6 +100,68 @@ async fn a_webhook_is_held_by_name_or_url() {
     assert_eq!(ids(&handler), [1], "{released}");
 }
 
+/// Messages 1 to 3 exceed a limit of SQS each. Only a plain INSERT stores them.
+async fn outbox_beyond_sqs() -> Database {
+    let database = Database::new().await;
+    let insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers)
+                  VALUES ('order', 'hook-Zoë', 'Placed', '1', '{}'), ('order', 'a b', 'Placed', '1', '{}'),
+                         ('order', 'c', 'Placed', '1', (SELECT jsonb_object_agg('h' || n, 'x') FROM generate_series(1, 10) n))";
+    execute(&database.store().await, insert).await;
+    database
+}
+
+/// The same, after a webhook has refused each for good.
+async fn gates_beyond_sqs() -> (Database, Handler) {
+    let (database, handler) = (outbox_beyond_sqs().await, Handler::start());
+    handler.script(|request| match request.json()["data"].as_i64() {
+        Some(1) => Reply::status(422).header("outbox-failure", "permanent"),
+        _ => Reply::status(200),
+    });
+    drain(Outbox::on(&database), &["--webhook", &handler.url()]);
+    (database, handler)
+}
+
+fn replace(database: &Database, id: &str, more: &[&str]) -> Ran {
+    Outbox::on(database).stdin("2").run(&[&["replace", id, "--payload-file=-", "--reason=x"], more].concat())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_is_delivered_although_its_id_or_headers_exceed_the_limits_of_sqs() {
+    let (database, handler) = gates_beyond_sqs().await;
+
+    for (id, aggregate) in [("1", "hook-Zoë"), ("2", "a b"), ("3", "c")] {
+        let ran = replace(&database, id, &[]);
+        assert_eq!(ran.code, 0, "{ran}");
+        drain(Outbox::on(&database), &["--webhook", &handler.url()]);
+
+        let event = handler.requests().pop().unwrap().json();
+        assert_eq!((event["subject"].as_str(), event["data"].as_i64()), (Some(aggregate), Some(2)));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_limits_of_sqs_apply_to_a_new_id_and_to_a_message_with_a_new_route() {
+    let (database, _handler) = gates_beyond_sqs().await;
+
+    for (id, option, problem) in
+        [("3", "--set-aggregate-id=c d", "aggregate_id contains"), ("3", "--set-aggregate-type=refund", "10 headers")]
+    {
+        let ran = replace(&database, id, &[option]);
+        assert!(ran.code == 1 && ran.stderr.contains(problem), "{option}: {ran}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_must_correct_what_its_destination_has_rejected() {
+    let database = outbox_beyond_sqs().await;
+    drain(Outbox::on(&database), &["--to=stdout"]);
+
+    for (id, remedy) in [("1", "--set-aggregate-id"), ("2", "--set-aggregate-id"), ("3", "--remove-header")] {
+        let ran = replace(&database, id, &[]);
+        assert!(ran.code == 1 && ran.stderr.contains(remedy), "{ran}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_reach_neither_logs_nor_tables() {
     let (database, handler) = (outbox_of(&["order-1"]).await, Handler::start());
