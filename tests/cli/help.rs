@@ -110,7 +110,7 @@ fn a_command_line_that_is_not_understood_is_bad_usage() {
         @r#"
     stderr: outbox: 'outbox' requires a subcommand [subcommands: dev, migrate, adopt, check, run, receive, enqueue, status, console, blocked, show, history, retry, replace, skip, unskip, stop-waiting, hold, unhold, holds, audit, verify, reconcile, resend, acknowledge, restore, move, repartition, purge, erase, recover, source, consumer, help]; see `outbox --help`
     exit 2
-    stderr: outbox: unrecognized subcommand 'stauts'; some similar subcommands exist: 'audit', 'status'; see `outbox --help`
+    stderr: outbox: unrecognized subcommand 'stauts'; a similar subcommand exists: 'status'; see `outbox --help`
     exit 2
     stderr: outbox: unexpected argument '--jsno' found; a similar argument exists: '--json'; see `outbox status --help`
     exit 2
@@ -118,6 +118,17 @@ fn a_command_line_that_is_not_understood_is_bad_usage() {
     exit 2
     "#
     );
+}
+
+#[test]
+fn a_subcommand_is_suggested_only_for_a_slip_of_the_fingers() {
+    for (typed, meant) in
+        [("reorder", None), ("replay", None), ("remove", None), ("retyr", Some("retry")), ("recon", Some("reconcile"))]
+    {
+        let suggestion = meant.map_or_default(|name| format!("a similar subcommand exists: '{name}'; "));
+        let expected = format!("outbox: unrecognized subcommand '{typed}'; {suggestion}see `outbox --help`\n");
+        assert_eq!(Outbox::new().run(&[typed]).stderr, expected);
+    }
 }
 
 #[test]

@@ -35,7 +35,12 @@ pub(crate) fn describe(error: &clap::Error, command: &str) -> String {
         (ContextKind::SuggestedArg, "argument"),
         (ContextKind::SuggestedValue, "value"),
     ] {
-        match values(error, kind) {
+        let mut names = values(error, kind).to_vec();
+        if let [typed] = values(error, ContextKind::InvalidSubcommand) {
+            names.retain(|name| kind != ContextKind::SuggestedSubcommand || is_mistyped(typed, name));
+        }
+
+        match names.as_slice() {
             [] => {}
             [name] => parts.push(format!("a similar {noun} exists: '{name}'")),
             names => parts.push(format!("some similar {noun}s exist: '{}'", names.join("', '"))),
@@ -56,6 +61,12 @@ pub(crate) fn describe(error: &clap::Error, command: &str) -> String {
         parts.push(format!("see `{command} --help`"));
     }
     parts.join("; ")
+}
+
+/// Whether the user meant this subcommand, and shortened it or missed by one key. clap also suggests those that only
+/// share some letters, such as `restore` for `reorder`, and a hurried operator could run one that changes data.
+fn is_mistyped(typed: &str, subcommand: &str) -> bool {
+    subcommand.starts_with(typed) || strsim::osa_distance(typed, subcommand) <= 1
 }
 
 fn problem(error: &clap::Error) -> String {
