@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 
+use crate::model::shell::is_obeyed;
+
 #[cfg(feature = "cli")]
 mod tables;
 
@@ -32,12 +34,6 @@ pub(crate) fn one_line(text: &str) -> String {
 /// Like [`one_line`], but points out surrounding whitespace, which makes it a different name.
 pub(crate) fn exact_name(name: &str) -> String {
     if name == name.trim() { one_line(name) } else { one_line(&format!("{name:?} (with whitespace)")) }
-}
-
-/// Control characters, marks of direction, and what breaks a line or has no width. Joiners stay: emoji are made with them.
-fn is_obeyed(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{61C}' | '\u{200B}' | '\u{200E}' | '\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2066}'..='\u{2069}' | '\u{FEFF}')
 }
 
 /// The first so many characters, and a mark if there are more.

@@ -1,5 +1,6 @@
 //! Surroundings: which outbox a connection leads to, and what else there is that could be meant.
 
+use crate::model::shell::shell_word;
 use crate::store::{Store, StoreError, failed};
 use crate::telemetry::scope;
 
@@ -44,7 +45,7 @@ impl Surroundings {
             ([], inboxes) => {
                 format!(": select an inbox ({}) with --schema, or run `outbox migrate` first", inboxes.join(", "))
             }
-            ([other], []) => format!(", but schema {other} has one: use --schema={other:?}"),
+            ([other], []) => format!(", but schema {other} has one: use --schema={}", shell_word(other)),
             (others, []) => format!(", but schemas {} have one: select one with --schema", others.join(", ")),
             (others, inboxes) => {
                 format!(": select an outbox ({}) or an inbox ({}) with --schema", others.join(", "), inboxes.join(", "))
@@ -96,7 +97,7 @@ mod tests {
         assert_eq!(finding(true, &["app"]), None);
         insta::assert_snapshot!([finding(false, &[]), finding(false, &["app"]), finding(false, &["a", "b"])].map(Option::unwrap).join("\n"), @r#"
         database shop has no outbox in schema public: run `outbox migrate` first
-        database shop has no outbox in schema public, but schema app has one: use --schema="app"
+        database shop has no outbox in schema public, but schema app has one: use --schema=app
         database shop has no outbox in schema public, but schemas a, b have one: select one with --schema
         "#);
     }

@@ -15,6 +15,7 @@ use crate::display::sentence::with_causes;
 use crate::inbox::receiving::{ReceiverError, check_storing};
 use crate::inbox::subscription::{self, Subscription};
 use crate::model::check::{Check, State};
+use crate::model::shell::shell_word;
 use crate::registry::agreement::{check_embedded_handler, check_route_conflicts};
 use crate::registry::shared_inbox::check_shared_inbox;
 use crate::schema::SchemaError;
@@ -419,7 +420,7 @@ async fn mismatch_of_service(part: &ServicePart, store: &Store) -> Result<(), (S
 
     let schema = &part.schema;
     let command = if part.is_inbox {
-        format!("`outbox migrate --inbox --schema {schema}`")
+        format!("`outbox migrate --inbox --schema {}`", shell_word(schema))
     } else {
         "`outbox migrate`".to_owned()
     };

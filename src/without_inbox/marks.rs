@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::SCHEMA;
 use crate::database_error::describe;
 use crate::model::check::{CHECK_TIMEOUT, Check, DRIFT, State};
+use crate::model::shell::shell_word;
 use crate::store::health::with_timeout;
 use crate::store::{Store, StoreError, failed, quoted};
 
@@ -186,7 +187,8 @@ async fn late_findings(store: &Store) -> Result<Vec<String>, sqlx::Error> {
         let count = AssertSqlSafe(format!("SELECT {}.outbox_late_count()", quoted(&schema)));
         let count: i64 = sqlx::query_scalar(count).fetch_one(store.executor()).await?;
         if count > 0 {
-            findings.push(format!("{count} not applied by a consumer: see `outbox consumer late --schema={schema:?}`"));
+            let schema = shell_word(&schema);
+            findings.push(format!("{count} not applied by a consumer: see `outbox consumer late --schema={schema}`"));
         }
     }
     Ok(findings)

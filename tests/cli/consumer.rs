@@ -81,7 +81,7 @@ async fn settings_are_audited() {
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn missing_tables_are_not_taken_for_no_late_messages() {
     let database = Database::unmigrated(Postgres::Latest).await;
-    for remedy in ["outbox migrate --consumer", "--schema=\"messages\""] {
+    for remedy in ["outbox migrate --consumer", "--schema=messages"] {
         let ran = Outbox::on(&database).run(&["consumer", "late"]);
         assert!(ran.code == 1 && ran.stderr.contains(remedy), "{ran}");
         Outbox::on(&database).run(&["migrate", "--consumer", "--schema=messages"]);

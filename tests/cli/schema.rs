@@ -37,9 +37,9 @@ async fn an_outbox_in_a_schema_of_its_own_is_made_found_and_never_confused_with_
             @r#"
             migrated the schema from version 0 to KNOWN
             exit 0
-            stderr: outbox: database DATABASE has no outbox in schema public, but schema My outbox has one: use --schema="My outbox"
+            stderr: outbox: database DATABASE has no outbox in schema public, but schema My outbox has one: use --schema='My outbox'
             exit 1
-            stderr: outbox: schema My outbox of database DATABASE has an outbox already: use --schema="My outbox" to migrate it, or --another to create a second one here
+            stderr: outbox: schema My outbox of database DATABASE has an outbox already: use --schema='My outbox' to migrate it, or --another to create a second one here
             exit 1
             enqueued message ID of order-1
             exit 0
@@ -93,7 +93,7 @@ async fn a_consumer_gets_its_table_and_function_with_and_without_an_outbox_besid
                         @r#"
                     the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted TO <role>
                     exit 0
-                    stderr: outbox: schema My consumer of database DATABASE already has a consumer's high-water marks: use --schema="My consumer" to add the function there, or --another to install a second consumer schema here
+                    stderr: outbox: schema My consumer of database DATABASE already has a consumer's high-water marks: use --schema='My consumer' to add the function there, or --another to install a second consumer schema here
                     exit 1
                     {"consumer":true}
                     exit 0

@@ -14,6 +14,7 @@ use crate::config::system::{System, findings, unused_keys};
 use crate::display::sentence::{safe, sentence};
 use crate::inbox::subscription::{self, Subscription};
 use crate::inbox::takeover;
+use crate::model::shell::shell_word;
 use crate::registry::services;
 use crate::schema::role_prefix::{self, PrefixOrigin};
 use crate::schema::{RolesError, Script};
@@ -365,9 +366,10 @@ pub(super) async fn install_consumer(store: &Store, another: bool, output: Outpu
     {
         anyhow::bail!(
             "schema {other} of database {} already has a consumer's high-water marks: use \
-             --schema={other:?} to add the function there, or \
+             --schema={} to add the function there, or \
              --another to install a second consumer schema here",
-            marks.database
+            marks.database,
+            shell_word(other)
         );
     }
     schema::migrate_consumer(store).await.context("create the consumer schema")?;

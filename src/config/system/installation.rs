@@ -6,6 +6,7 @@ use crate::config::options::migrate::{ALL_EVENT_TYPES, MigrateArgs};
 use crate::config::options::usage::BadUsage;
 use crate::inbox::subscription::Subscription;
 use crate::inspect::surroundings::Surroundings;
+use crate::model::shell::shell_word;
 use crate::runtime::listing::Listing;
 use crate::schema::RoleSet;
 use crate::store::Store;
@@ -77,9 +78,10 @@ pub(crate) async fn check_place(store: &Store, allows_another: bool) -> anyhow::
         && let [other, ..] = &surroundings.others[..]
     {
         anyhow::bail!(
-            "schema {other} of database {} has an outbox already: use --schema={other:?} to migrate it, \
+            "schema {other} of database {} has an outbox already: use --schema={} to migrate it, \
              or --another to create a second one here",
-            surroundings.database
+            surroundings.database,
+            shell_word(other)
         );
     }
     Ok(surroundings)

@@ -10,6 +10,7 @@ use super::report::{Decision, Kind, Topic, listed};
 use super::request::{Filter, Peer, Request};
 use super::syntax::Syntax;
 use crate::model::locator::Locator;
+use crate::model::shell::shell_word;
 use crate::registry::consumers;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store};
@@ -228,8 +229,9 @@ pub(super) fn uncovered<'a>(request: &Request, inbox: &Local, links: impl Iterat
             } else {
                 "no outbox sent them, so ask their producer to repeat what it has sent since the backup. After that"
             };
+            let word = shell_word(source);
             let text =
-                format!("messages of source {source} are not backfilled: {remedy}, pass `--ignore-source {source}`");
+                format!("messages of source {source} are not backfilled: {remedy}, pass `--ignore-source {word}`");
             Decision::new(kind, &inbox.subject, text)
         });
 

@@ -144,7 +144,6 @@ const PLACEHOLDERS: &[(&str, &str)] = &[
     ("--queue-url URL", "--queue-url inbox:ledger"),
     ("--destination URL", "--destination inbox:ledger"),
     ("--webhook URL", "--webhook http://127.0.0.1:1"),
-    ("{schema:?}", "ledger"),
     ("{schema}", "ledger"),
     ("--schema NAME", "--schema ledger"),
     ("--schema {}", "--schema ledger"),

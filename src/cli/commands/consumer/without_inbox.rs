@@ -3,6 +3,7 @@
 use crate::cli::output::Output;
 use crate::config::options::database::DatabaseArgs;
 use crate::display::text::one_line;
+use crate::model::shell::shell_word;
 use crate::store::Store;
 use crate::without_inbox;
 use crate::without_inbox::Resolution;
@@ -49,7 +50,7 @@ pub(super) async fn execute(command: WithoutInbox, database: &DatabaseArgs, outp
     if !without_inbox::has_consumer_schema(&store).await? {
         let marks = without_inbox::marks(&store).await?;
         let remedy = match marks.others.first() {
-            Some(other) if !marks.are_here => format!("use --schema={other:?}"),
+            Some(other) if !marks.are_here => format!("use --schema={}", shell_word(other)),
             _ => "connect to the consumer's database, and run `outbox migrate --consumer` there".to_owned(),
         };
         anyhow::bail!(
