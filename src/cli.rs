@@ -10,6 +10,7 @@ use clap::ArgMatches;
 
 use self::args::Cli;
 use self::output::Output;
+use crate::model::user_text;
 
 pub(crate) mod args;
 mod commands;
@@ -37,10 +38,23 @@ pub fn main() -> ExitCode {
     };
     failure::use_format(cli.global.log_format());
     failure::explain_denials(roles::requirement(&cli.command));
+    note_user_texts(&cli.command);
     let output = Output::new(cli.global.json);
     match start(cli, &matches, output) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => failure::report(&error).into(),
+    }
+}
+
+/// Has the output leave the users' texts as they are: the arguments, and the names that the command will read.
+fn note_user_texts(command: &args::Command) {
+    for argument in std::env::args_os() {
+        let argument = argument.to_string_lossy();
+        let option = argument.strip_prefix("--").and_then(|option| option.split_once('='));
+        user_text::note(option.map_or(&*argument, |(_, value)| value));
+    }
+    if !matches!(command, args::Command::Run(_) | args::Command::Receive(_)) {
+        user_text::watch_rows();
     }
 }
 

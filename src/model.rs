@@ -20,4 +20,5 @@ pub(crate) mod target;
 pub(crate) mod trace;
 pub(crate) mod unordered;
 pub(crate) mod url_secrets;
+pub(crate) mod user_text;
 pub(crate) mod warning;

@@ -102,7 +102,12 @@ pub(crate) async fn waiting_for_route(
     store: &Store,
     aggregate_types: &[String],
 ) -> Result<Vec<WaitsForRoute>, StoreError> {
-    sqlx::query_file_as!(WaitsForRoute, "src/registry/sql/unrouted.sql", aggregate_types)
+    sqlx::query_file!("src/registry/sql/unrouted.sql", aggregate_types)
+        .map(|row| WaitsForRoute {
+            aggregate_type: row.aggregate_type,
+            aggregates: row.aggregates,
+            first: row.first_aggregates,
+        })
         .fetch_all(store.executor())
         .await
         .map_err(failed("search for messages without a route"))

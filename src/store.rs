@@ -29,6 +29,7 @@ pub(crate) mod session;
 mod shared;
 mod tls;
 pub(crate) mod url;
+mod user_text;
 
 pub(crate) use bounds::Position;
 pub use error::StoreError;

@@ -6,7 +6,6 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use serde::Serialize;
 
 use super::text::{self, age, messages, one_line, precise_time};
-use crate::display::suggestion::literal;
 use crate::repair::resend::records::{Resend, Resent};
 use crate::repair::resend::{Period, Preview, Purpose, Report};
 
@@ -43,9 +42,7 @@ impl ResendPlan {
             ],
             _ => vec![format!("this copies {selected} under new ids, which every consumer processes again")],
         };
-        lines.extend(
-            self.preview.by_event_type.iter().map(|(name, copies)| literal(&one_line(&format!("{copies} of {name}")))),
-        );
+        lines.extend(self.preview.by_event_type.iter().map(|(name, copies)| one_line(&format!("{copies} of {name}"))));
         if count > u64::from(per_second.get()) {
             lines.push(format!("at {per_second}/s, it takes at least {duration}"));
         }
@@ -155,7 +152,7 @@ pub(crate) fn list(resends: &[Resend]) -> String {
             state(resend).to_owned(),
             format!("{} of {}", resend.resent, resend.selected),
             one_line(&resend.started_by),
-            literal(&resend.reason),
+            one_line(&resend.reason),
         ]
     });
     let mut parts = vec![text::table(["id", "started", "purpose", "state", "resent", "by", "reason"], rows)];

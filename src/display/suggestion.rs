@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 
 use super::text::one_line;
 use crate::model::locator::option;
+use crate::model::user_text;
 use crate::telemetry::scope;
 
 /// The typed options that say where the databases are.
@@ -22,28 +23,25 @@ pub(crate) fn repeat_schema(schema: &str) {
     SCHEMA.get_or_init(|| schema.to_owned());
 }
 
-/// Stands for a backtick in a user's text. Unicode reserves it for such internal use.
-const LITERAL_BACKTICK: &str = "\u{FDD0}";
-
-/// Like [`one_line`], for a user's text inside one that will be [`completed`], which leaves it as it is.
+/// Like [`one_line`], for a sentence of ours whose commands must not be [`completed`], as those for another database.
+/// A [user's text](user_text) needs no such call.
 pub(crate) fn literal(text: &str) -> String {
-    one_line(text).replace('`', LITERAL_BACKTICK)
+    user_text::note(text);
+    one_line(text)
 }
 
-/// Completes each command in backticks.
+/// Completes each command in backticks, unless it is part of a user's text.
 pub(crate) fn completed(text: String) -> String {
     let selection = match scope::current().as_deref().and_then(|name| name.split_once('.')) {
         Some((service, schema)) => vec![option("service", service), option("schema", schema)],
         None => SCHEMA.get().iter().map(|schema| one_line(&option("schema", schema))).collect(),
     };
     let options = OPTIONS.get().map_or(&[][..], Vec::as_slice);
-    let text = if options.is_empty() && selection.is_empty() { text } else { complete(&text, options, &selection) };
-    text.replace(LITERAL_BACKTICK, "`")
+    if options.is_empty() && selection.is_empty() { text } else { complete(&text, options, &selection) }
 }
 
 fn complete(text: &str, options: &[String], selection: &[String]) -> String {
-    let complete_one = |quoted: &str| {
-        let Some(rest) = quoted.strip_prefix("outbox ") else { return quoted.to_owned() };
+    let complete_one = |rest: &str| {
         let names_database = rest.contains("--service") || rest.contains("--database-url-file");
         let mut words = vec!["outbox"];
         // Of these options, only the file also holds for another database.
@@ -56,9 +54,15 @@ fn complete(text: &str, options: &[String], selection: &[String]) -> String {
         words.push(rest);
         words.join(" ")
     };
+
     let mut pieces = text.split('`');
     let before_any = pieces.next().map(str::to_owned);
-    before_any.into_iter().chain(pieces.map(complete_one)).collect::<Vec<_>>().join("`")
+    let after_backticks =
+        text.match_indices('`').zip(pieces).map(|((at, _), piece)| match piece.strip_prefix("outbox ") {
+            Some(rest) if !user_text::has_backtick(text, at) => complete_one(rest),
+            _ => piece.to_owned(),
+        });
+    before_any.into_iter().chain(after_backticks).collect::<Vec<_>>().join("`")
 }
 
 #[cfg(test)]

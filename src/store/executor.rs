@@ -19,7 +19,9 @@ use sqlx::{
     SqlSafeStr as _, SqlStr,
 };
 
+use super::user_text::with_texts_noted;
 use super::{Store, quoted};
+use crate::model::user_text;
 
 /// Starts a transaction with the settings of `SESSION` on any connection; the schema is appended.
 /// If the client disappears, the server aborts it after 10 s. Until then it keeps its locks, and
@@ -184,7 +186,11 @@ impl<'c> Executor<'c> for StoreExecutor<'c> {
         'c: 'e,
         E: 'q + Execute<'q, Postgres>,
     {
-        let steps = self.to.fetch_many(self.begin, query);
+        let mut steps = self.to.fetch_many(self.begin, query);
+        if user_text::watches_rows() {
+            steps = steps.map_ok(|step| step.map_right(with_texts_noted)).boxed();
+        }
+
         let Some(within) = self.within else { return steps };
         let steps = with_timeout(within, steps.try_collect::<Vec<_>>());
         stream::once(steps).map_ok(|steps| stream::iter(steps).map(Ok)).try_flatten().boxed()

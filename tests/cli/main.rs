@@ -60,6 +60,7 @@ mod tls_server;
 mod two_phase;
 mod uninstall;
 mod upgraded_roles;
+mod user_text;
 mod verify;
 mod waits;
 mod webhook;

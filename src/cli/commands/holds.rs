@@ -5,8 +5,7 @@ use serde::Serialize;
 
 use crate::cli::output::Output;
 use crate::config::options::database::DatabaseArgs;
-use crate::display::suggestion::literal;
-use crate::display::text::{self, age, exact_name};
+use crate::display::text::{self, age, exact_name, one_line};
 use crate::operator;
 use crate::operator::hold::Hold;
 
@@ -55,11 +54,11 @@ fn text(document: &Document, limit: u32) -> String {
     let rows = document.holds.iter().map(|hold| {
         [
             hold.kind.to_string(),
-            literal(&exact_name(&hold.name)),
+            exact_name(&hold.name),
             hold.waiting.map_or_else(|| "-".to_owned(), |waiting| waiting.to_string()),
             age(hold.age_seconds),
-            literal(&hold.held_by),
-            literal(&hold.reason),
+            one_line(&hold.held_by),
+            one_line(&hold.reason),
         ]
     });
     let table = text::table(["kind", "name", "waiting", "age", "by", "reason"], rows);

@@ -3,7 +3,7 @@
 -- Zero rows: nothing of these types waits.
 SELECT w.aggregate_type AS "aggregate_type!",
        count(*) AS "aggregates!",
-       (array_agg(w.aggregate_id ORDER BY w.id))[1:3] AS "first!"
+       (array_agg(w.aggregate_id ORDER BY w.id))[1:3] AS "first_aggregates!"
 FROM (SELECT n.aggregate_type, n.aggregate_id, min(n.id) AS id
       FROM (SELECT o.id, o.aggregate_type, o.aggregate_id
             FROM outbox AS o
