@@ -10,6 +10,10 @@ use crate::operator::{OverridableGate, Reordered};
 /// Maximum entries of a list in text output; JSON has them all.
 pub(crate) const LISTED: usize = 10;
 
+/// For a gate whose destination has neither confirmed nor rejected a send.
+pub(crate) const UNCONFIRMED_SEND: &str = "It may have arrived, since a send was never confirmed or rejected. A retry \
+    is still safe, because the consumer drops a duplicate.";
+
 /// Such as `30 ChangedReplay gates`.
 pub(crate) fn counted(count: u64, kind: GateKind) -> String {
     format!("{count} {} {}", kind.code(), if count == 1 { "gate" } else { "gates" })

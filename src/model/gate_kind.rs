@@ -211,9 +211,9 @@ const FAILED: Guidance = Guidance {
     code: "Failed",
     guards_promise: false,
     meaning: "The message was rejected, or has run out of attempts.",
-    check: "Read its error, and fix the cause. After a timeout or an expired lease, it may have arrived.",
+    check: "Read its error, and fix the cause.",
     retry: "A retry sends the message again, with its attempts reset.",
-    replace: "A replacement is sent under the same id, so it needs `--not-delivered` if the original may have arrived.",
+    replace: "A replacement is sent under the same id, so it needs `--not-delivered` after a timeout or an expired lease.",
     skip: NEVER_DELIVERED,
 };
 

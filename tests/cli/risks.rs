@@ -76,6 +76,29 @@ async fn only_an_error_that_leaves_a_doubt_is_refused() {
 }
 
 #[tokio::test]
+async fn show_says_that_a_message_may_have_arrived_only_after_an_unconfirmed_send() {
+    let database = two_gates().await;
+
+    let warns = |id| run(&database, &format!("show {id}")).stdout.contains("may have arrived");
+
+    assert_eq!([warns(1), warns(2)], [true, false]);
+}
+
+#[tokio::test]
+async fn nothing_on_the_way_to_a_skip_says_that_an_unsent_message_may_have_arrived() {
+    let database = Database::new().await;
+    let insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('t', 'a b', 'e', '1')";
+    execute(&database.store().await, insert).await;
+    run(&database, "run --drain --to stdout");
+    assert!(run(&database, "blocked").stdout.contains("PreflightRejected"));
+
+    for command in ["show 1", "show 1 --json", "skip 1 --reason x --dry-run", "skip 1 --reason x", "show 1"] {
+        let ran = run(&database, command);
+        assert!(ran.code == 0 && !ran.to_string().contains("arrived"), "{command}: {ran}");
+    }
+}
+
+#[tokio::test]
 async fn a_later_rejection_does_not_clear_the_doubt() {
     for error in [REJECTED, "HTTP 422; response: no total"] {
         let database = two_gates().await;

@@ -37,9 +37,9 @@ async fn a_waiting_message_is_shown_with_the_head_it_waits_behind() {
 
         gate         Failed
         meaning      The message was rejected, or has run out of attempts.
-        check first  Read its error, and fix the cause. After a timeout or an expired lease, it may have arrived.
+        check first  Read its error, and fix the cause.
         retry        A retry sends the message again, with its attempts reset.
-        replace      A replacement is sent under the same id, so it needs `--not-delivered` if the original may have arrived.
+        replace      A replacement is sent under the same id, so it needs `--not-delivered` after a timeout or an expired lease.
         skip         A skip never delivers the message, and lets its aggregate continue.
 
         once the cause is fixed, run `outbox retry row:1`

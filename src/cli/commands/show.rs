@@ -23,7 +23,8 @@ use crate::inspect::behind::OwedMessages;
 use crate::inspect::calls::{self, CallState};
 use crate::inspect::chain::{self, Replayed};
 use crate::inspect::show::{Contents, Failure, Head, HeldBy, Original, Row};
-use crate::message::MessageId;
+use crate::inspect::waits::Wait;
+use crate::message::{MessageId, Status};
 use crate::model::gate_kind::Guidance;
 use crate::operator::resolution::{AnswerError, Replaced};
 use crate::operator::unskip;
@@ -65,6 +66,9 @@ struct Document<'a> {
     /// The advice for each kind of gate that a dead message is, the most serious first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     gate_kinds: Vec<&'static Guidance>,
+    /// Whether it is dead, and its destination has neither confirmed nor rejected a send.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    may_have_arrived: bool,
     /// The wait for a predecessor that holds it back.
     #[serde(skip_serializing_if = "Option::is_none")]
     wait: Option<WaitWithCommands<'a>>,
@@ -182,6 +186,7 @@ async fn show(
     let resends = resend::resent(&store, &[id]).await?;
     let failures = inspect::failures(&store, id).await?;
     let kinds = inspect::gate_kinds(&store, &[id]).await?;
+    let may_have_arrived = row.status == Status::Dead && !operator::may_have_arrived(&store, &[id]).await?.is_empty();
     let wait = inspect::waits::of_aggregate(&store, &row.aggregate_id).await?;
     let wait = wait.filter(|wait| wait.holds_back(id) && row.done_at.is_none());
 
@@ -207,6 +212,7 @@ async fn show(
         received,
         owed_to: &owed_to,
         gate_kinds: kinds.all(id).iter().map(|kind| kind.guidance()).collect(),
+        may_have_arrived,
         wait: wait.as_ref().map(|wait| remedies.document(wait)),
         call,
         call_result: json(call_result.as_ref())?,
@@ -248,10 +254,11 @@ async fn show(
             can_unskip.then(|| format!("To have it applied after all, run `outbox unskip row:{id} --reason TEXT`."))
         });
         let advice = advice.map_or_default(|advice| format!("\n\n{}", completed(advice)));
+        let doubt = if may_have_arrived { format!("\n\n{}", display::gates::UNCONFIRMED_SEND) } else { String::new() };
 
         format!(
-            "{}{}\n\n{}{}{}{}{advice}{cut}",
-            text(&row, received, &owed_to, call, contents.as_ref(), &written),
+            "{}{}\n\n{}{}{}{}{doubt}{advice}{cut}",
+            text(&row, received, &owed_to, wait.as_ref(), call, contents.as_ref(), &written),
             other_version.as_ref().map_or_default(|it| replayed_text(id, it, other_contents.as_ref())),
             story(&row, &history, &replaced, &resends),
             failures_text(&failures),
@@ -437,12 +444,13 @@ fn text(
     row: &Row,
     received: Option<&Receipt>,
     owed_to: &[&str],
+    wait: Option<&Wait>,
     call: Option<CallState>,
     contents: Option<&Contents>,
     written: &[(&'static str, String)],
 ) -> String {
     let status = match owed_to {
-        [] => row.status.to_string(),
+        [] => status_label(row.id, row.status, wait).to_owned(),
         inboxes => format!("{}, but still owed to {}", row.status, one_line(&inboxes.join(", "))),
     };
 
@@ -455,7 +463,7 @@ fn text(
         ("attempts", row.attempts.to_string()),
         ("created at", time(row.created_at)),
         ("available at", time(row.available_at)),
-        ("waits behind", row.waits_behind.as_ref().map_or_else(|| "nothing".to_owned(), head)),
+        ("waits behind", row.waits_behind.as_ref().map_or_else(|| "nothing".to_owned(), |it| head(it, wait))),
         ("held", row.held.as_ref().map_or_else(|| "no".to_owned(), |by| one_line(&held(by)))),
         ("lease version", row.lease_version.to_string()),
     ];
@@ -484,6 +492,12 @@ fn held(held: &HeldBy) -> String {
     format!("its {}, by {}: {}", held.kind, held.held_by, held.reason)
 }
 
-fn head(head: &Head) -> String {
-    format!("message {} ({}, available at {})", head.id, head.status, time(head.available_at))
+fn head(head: &Head, wait: Option<&Wait>) -> String {
+    let status = status_label(head.id, head.status, wait);
+    format!("message {} ({status}, available at {})", head.id, time(head.available_at))
+}
+
+/// A message that waits for a predecessor is stored as dead, but needs no decision.
+fn status_label(id: MessageId, status: Status, wait: Option<&Wait>) -> &'static str {
+    if status == Status::Dead && wait.is_some_and(|wait| wait.holds_back(id)) { "waiting" } else { status.as_str() }
 }
