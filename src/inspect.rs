@@ -1,6 +1,7 @@
 //! Read-only views of an outbox: status, gates, history, verification and checks.
 
 pub(crate) mod audit;
+pub(crate) mod backlog;
 pub(crate) mod behind;
 pub(crate) mod blocked;
 pub(crate) mod calls;

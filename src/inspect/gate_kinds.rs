@@ -146,6 +146,10 @@ impl KindCounts {
         self.0.contains_key(&kind)
     }
 
+    pub(crate) fn gates_of(&self, kind: GateKind) -> u64 {
+        self.0.get(&kind).map_or(0, |count| count.gates)
+    }
+
     /// Every kind but `Failed`, the most serious first. "Fix the cause and retry" is wrong for these.
     pub(crate) fn needing_decision(&self) -> impl Iterator<Item = (GateKind, KindCount)> {
         self.0.iter().filter(|(kind, _)| **kind != GateKind::Failed).map(|(kind, count)| (*kind, *count))

@@ -39,12 +39,23 @@ pub struct Stats {
     pub not_yet_due: i64,
     /// Aggregates with a dead row, except one that only waits for a predecessor.
     pub gated_aggregates: i64,
-    /// `pending` rows behind a dead row of their aggregate.
+    /// `pending` rows behind the first dead row of those aggregates.
     pub waiting_behind_gates: i64,
     /// `pending` rows behind a row of their aggregate that is not due yet.
     pub waiting_behind_not_yet_due: i64,
+    /// `dead` rows that only wait for a predecessor: the one at which an aggregate waits, and those behind it.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub waiting_for_predecessors: i64,
+    /// `pending` rows behind those, in aggregates that are not gated.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub waiting_behind_waits: i64,
     /// Attempts of undelivered rows, ascending.
     pub attempts: Vec<AttemptsCount>,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+pub(crate) const fn is_zero(count: &i64) -> bool {
+    *count == 0
 }
 
 /// Reads the state of the outbox. Its cost grows with the number of messages.
@@ -89,6 +100,8 @@ pub(crate) async fn stats(store: &Store) -> Result<Stats, StoreError> {
         gated_aggregates: waiting.gated_aggregates,
         waiting_behind_gates: waiting.waiting_behind_gates,
         waiting_behind_not_yet_due: waiting.waiting_behind_not_yet_due,
+        waiting_for_predecessors: waiting.waiting_for_predecessors,
+        waiting_behind_waits: waiting.waiting_behind_waits,
         attempts,
     })
 }
@@ -101,6 +114,8 @@ const MOST: i64 = 10_000;
 pub(crate) struct Left {
     /// Dead ones.
     pub(crate) dead: i64,
+    /// Those that are stored as dead, but only wait for a predecessor.
+    pub(crate) waiting: i64,
     /// Those that wait for another try, or are on their way.
     pub(crate) tried: i64,
 }
@@ -134,6 +149,8 @@ pub struct Failing {
     pub id: MessageId,
     /// The aggregate that it blocks.
     pub aggregate_id: String,
+    /// Its event type.
+    pub event_type: String,
     /// Seconds since its first try.
     pub age_seconds: f64,
     /// Its last error, without the handler's response.

@@ -10,6 +10,8 @@ pub(crate) enum Bottleneck {
     Handler,
     /// The handler could take a request, but the dispatcher waits for a statement.
     Database,
+    /// A few aggregates hold the backlog. A dispatcher takes that for the database, since it keeps claiming in vain.
+    Aggregates,
 }
 
 impl Bottleneck {
@@ -17,6 +19,7 @@ impl Bottleneck {
         match self {
             Self::Handler => "handler",
             Self::Database => "database",
+            Self::Aggregates => "aggregates",
         }
     }
 }

@@ -388,8 +388,11 @@ pub(crate) const OLDEST_WAIT: Metric = of_table(
 );
 pub(crate) const HELD_AGGREGATES: Metric =
     of_table("outbox_held_aggregates", &[], "Aggregates held individually by an operator; capped at 10,000");
-pub(crate) const BEHIND_GATES: Metric =
-    of_table("outbox_waiting_behind_gates", &[], "Messages waiting behind dead ones; capped at 10,000");
+pub(crate) const BEHIND_GATES: Metric = of_table(
+    "outbox_waiting_behind_gates",
+    &[],
+    "Messages behind a gate or a wait for a predecessor; capped at 10,000",
+);
 const BLOCKED_STATE: Label = Label {
     name: "state",
     values: Values::Known(&["dead", "failing", "deferred", "held", "no_route", "outage", "scheduled"]),

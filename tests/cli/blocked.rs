@@ -157,6 +157,21 @@ async fn dead_and_failing_heads_share_their_cause() {
 }
 
 #[tokio::test]
+async fn a_cause_names_its_event_types() {
+    let database = Database::new().await;
+    let shop = Shop { store: database.store().await, database };
+    seed(&shop.store, &[("a", "Paid"), ("b", "Paid"), ("c", "A"), ("d", "B"), ("e", "C"), ("f", "D"), ("g", "E")])
+        .await;
+    fail(&shop.store, 2, |message| if message.event_type == "Paid" { "no rate" } else { "closed" }.to_owned()).await;
+
+    for command in ["blocked --by-cause", "status"] {
+        let text = shop.run(command, "").stdout;
+        let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(words.contains(" Paid no rate ") && words.contains(" A, B, C and 2 more closed "), "{text}");
+    }
+}
+
+#[tokio::test]
 async fn retry_ends_a_backoff() {
     let shop = Shop::failing().await;
     shop.ok("retry 2");

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use ordered_outbox::Store;
 use ordered_outbox::internals::{self, Settlement, Verdict};
+use serde_json::json;
 
 use test_support::program::{Outbox, die, filtered};
 use test_support::{Database, execute, expire_leases, request, seed};
@@ -50,8 +52,8 @@ async fn the_status_says_how_much_waits_and_why() {
         0         5
         1         1
 
-        cause     blocked  waiting  oldest  sample  why
-        d33177f2  1 dead   2        AGE      1       illegal character
+        cause     blocked  waiting  oldest  sample  event types  why
+        d33177f2  1 dead   2        AGE      1       a            illegal character
 
         list one with `outbox blocked --cause d33177f2`; once it is fixed, run `outbox retry --cause d33177f2`
         exit 0
@@ -142,5 +144,63 @@ async fn status_and_check_name_late_messages_of_a_consumer() {
     for args in [&["status"][..], &["check", "--to=stdout", "--json"]] {
         let ran = Outbox::on(&database).run(args);
         assert!(ran.stdout.contains("1 not applied by a consumer"), "{ran}");
+    }
+}
+
+/// A dispatcher with this concurrency limit reports that it waits for the database.
+async fn report_database_as_bottleneck(store: &Store, limit: u32) {
+    let load =
+        json!([{"handler": "handler", "limit": limit, "maximum": 64, "time_shares": {"handler": 0, "database": 1}}]);
+    let lease = "INSERT INTO outbox_destination (kind, name, reported_by, routes, handlers, routes_until)
+                 VALUES ('dispatcher', 'd', 'd', '{}', $1::jsonb, now() + interval '1 h')";
+    sqlx::query(lease).bind(load.to_string()).execute(store.pool()).await.unwrap();
+}
+
+/// Writes `count` messages. `aggregate` is an SQL expression of their number `n`.
+async fn write_backlog(store: &Store, aggregate: &str, count: u32) {
+    let insert = format!(
+        "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
+         SELECT 'order', {aggregate}, 'a', '{{}}' FROM generate_series(1, {count}) AS n"
+    );
+    sqlx::query(sqlx::AssertSqlSafe(insert)).execute(store.pool()).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_few_aggregates_that_hold_a_backlog_are_named_instead_of_the_database() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    write_backlog(&store, "'hot-' || n % 3", 301).await;
+    write_backlog(&store, "'other-' || n", 5).await;
+    report_database_as_bottleneck(&store, 8).await;
+
+    let text = Outbox::on(&database).run(&["status"]).stdout;
+
+    insta::assert_snapshot!(&text[text.find("handler ").unwrap()..], @r"
+    handler  dispatcher  concurrency limit  bottleneck
+    handler  d           8 of 64            aggregates
+
+    hot aggregate  due messages
+    hot-1          101
+    hot-0          100
+    hot-2          100
+    Nearly all due messages belong to 3 aggregates. An aggregate is delivered in order, so more dispatchers or a higher concurrency will not help. Check the producer, or make each delivery faster.
+    ");
+}
+
+#[tokio::test]
+async fn the_database_stays_the_bottleneck_if_enough_aggregates_could_move() {
+    for (aggregate, limit, hot) in [("'order-' || n % 100", 8, 0), ("'order-' || n % 3", 2, 3)] {
+        let database = Database::new().await;
+        let store = database.store().await;
+        // A gated aggregate's backlog says nothing about capacity.
+        write_backlog(&store, "'gated'", 3_000).await;
+        die(&store, "illegal character").await;
+        write_backlog(&store, aggregate, 200).await;
+        report_database_as_bottleneck(&store, limit).await;
+
+        let status = Outbox::on(&database).run(&["status", "--json"]).json();
+
+        assert_eq!(status["handlers"][0]["bottleneck"], "database", "{aggregate}");
+        assert_eq!(status["hot_aggregates"].as_array().map_or(0, Vec::len), hot, "{aggregate}");
     }
 }

@@ -97,8 +97,8 @@ async fn blocked_names_the_missing_message_and_the_commands() {
         insta::assert_snapshot!(ran, @r"
 
         == shop.billing
-        id, producer's id  aggregate  event  state  age  waiting  cause     why
-        101  shop/2        order-1    Paid   dead   AGE   1        83750cec  MissingPredecessor: explained below
+        id, producer's id  aggregate  event  state    age  waiting  cause     why
+        101  shop/2        order-1    Paid   waiting  AGE   1        83750cec  MissingPredecessor: explained below
 
         waiting aggregate  for  missing message
         order-1            AGE   shop/1 (Placed)
@@ -152,6 +152,45 @@ async fn every_view_names_the_missing_message_as_text_and_as_json() {
 
         let document = shop.run(&[command, &["--json"]].concat()).json();
         assert_eq!(document.pointer(pointer).unwrap()["missing"], missing, "{command:?}");
+    }
+}
+
+#[tokio::test]
+async fn every_view_calls_a_wait_waiting_and_not_dead() {
+    let shop = Shop::received(&[2, 3]).await;
+
+    for (command, parts) in [
+        (&["status"][..], &["dead 0 waiting 1", "waiting behind gates 0", "waiting behind missing messages 2"][..]),
+        (&["blocked", "--by-cause"], &["83750cec 1 waiting"]),
+        (&["verify"], &["not sent: 1 waiting for a predecessor"]),
+        (&["show", "shop/2"], &["status waiting"]),
+        (&["show", "shop/3"], &["message 101 (waiting"]),
+    ] {
+        let text = shop.run(command).stdout;
+        let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(parts.iter().all(|part| words.contains(part)) && !words.contains("1 dead"), "{command:?}: {text}");
+    }
+}
+
+#[tokio::test]
+async fn json_keeps_the_stored_status_of_a_wait_and_counts_no_gate() {
+    let shop = Shop::received(&[2, 3]).await;
+
+    let status = shop.run(&["status", "--json"]).json();
+    let counts = ["gated_aggregates", "waiting_behind_gates", "waiting_for_predecessors", "waiting_behind_waits"];
+    assert_eq!(counts.map(|key| status[key].clone()), [0, 0, 1, 1]);
+    assert_eq!(status["depth"][3], json!({"status": "dead", "count": 1}));
+    assert_eq!(shop.run(&["blocked", "--json"]).json()["blocked"][0]["state"], "dead");
+}
+
+#[tokio::test]
+async fn a_gate_in_front_of_a_wait_is_still_dead() {
+    let shop = Shop::received(&[1, 3]).await;
+    die(&shop.inbox, "the ledger is closed").await;
+
+    for (command, part) in [("status", "(1 dead, 1 waiting)"), ("verify", "1 dead, 1 waiting for a predecessor")] {
+        let text = shop.run(&[command]).stdout;
+        assert!(text.contains(part), "{text}");
     }
 }
 

@@ -13,8 +13,7 @@ use crate::config::options::database::DatabaseArgs;
 use crate::config::system::System;
 use crate::display::gates::{error_cell, explanations};
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
-use crate::display::suggestion::literal;
-use crate::display::text::{self, age, one_line};
+use crate::display::text::{self, age, exact_name, one_line, shortened};
 use crate::display::waits::{WaitRemedies, WaitWithCommands};
 use crate::inspect::blocked::{self, Blocked, Group, HeadState};
 use crate::inspect::calls::{self, CallState};
@@ -30,6 +29,11 @@ use crate::{display, inbox, inspect};
 
 /// The longest cause in a table, in characters.
 const CAUSE_CHARS: usize = 100;
+/// How many event types of a cause a table names, and the longest of them in characters; JSON has them all.
+const LISTED_EVENT_TYPES: usize = 3;
+const EVENT_TYPE_CHARS: usize = 60;
+/// The state of a head that waits for a predecessor. It is stored as dead, but needs no decision.
+const WAIT_LABEL: &str = "waiting";
 /// How many waits for a predecessor a summary lists.
 pub(super) const LISTED_WAITS: u32 = 10;
 const WAITING: &str = "no retry is needed: end the hold in `outbox holds`, or the failure in `outbox status`";
@@ -141,6 +145,27 @@ impl CauseCount {
     pub(super) fn without_response(self) -> Self {
         Self { text: without_response(&self.text).to_owned(), ..self }
     }
+
+    /// Such as `2 dead, 1 failing`.
+    fn states_cell(&self) -> String {
+        let waits = self.kinds.gates_of(GateKind::MissingPredecessor);
+        let others = self.states.iter().map(|(state, count)| match state {
+            HeadState::Dead => (state.label(), count - waits),
+            _ => (state.label(), *count),
+        });
+
+        let present = others.chain([(WAIT_LABEL, waits)]).filter(|(_, count)| *count > 0);
+        present.map(|(label, count)| format!("{count} {label}")).collect::<Vec<_>>().join(", ")
+    }
+
+    fn event_types_cell(&self) -> String {
+        let listed = self.event_types.iter().take(LISTED_EVENT_TYPES);
+        let names: Vec<_> = listed.map(|name| shortened(&exact_name(name), EVENT_TYPE_CHARS)).collect();
+        match self.event_types.len() - names.len() {
+            0 => names.join(", "),
+            more => format!("{} and {more} more", names.join(", ")),
+        }
+    }
 }
 
 /// Prints a page of blocked aggregates, or their causes, for each selected part.
@@ -175,8 +200,7 @@ async fn print(
     let warning = if found.is_empty() { args.filter.unknown_cause(&store).await? } else { None };
 
     if args.by_cause {
-        blocked::count_waiting(&store, &mut found).await?;
-        let causes: Vec<_> = blocked::group(&found).into_iter().map(CauseCount::of).collect();
+        let causes = causes(&store, &mut found).await?;
         let sample_ids: Vec<_> = causes.iter().map(|cause| cause.sample_id).collect();
         let samples = rows_by_id(&store, &sample_ids).await?;
 
@@ -288,26 +312,24 @@ fn head<'a>(head: &'a Blocked, row: Option<&'a Row>, waiting: Waiting, call: Opt
     }
 }
 
-/// The causes of the heads that match, the largest first.
-pub(super) async fn causes(store: &Store, filter: &GateFilter) -> Result<Vec<CauseCount>, StoreError> {
-    let mut heads = blocked::select(store, filter, false).await?;
-    blocked::count_waiting(store, &mut heads).await?;
-    Ok(blocked::group(&heads).into_iter().map(CauseCount::of).collect())
+/// The causes of these heads, the largest first.
+pub(super) async fn causes(store: &Store, heads: &mut [Blocked]) -> Result<Vec<CauseCount>, StoreError> {
+    blocked::count_waiting(store, heads).await?;
+    Ok(blocked::group(&*heads).into_iter().map(CauseCount::of).collect())
 }
 
 fn heads_text(heads: &[Head<'_>], receipts: &Receipts, waits: Option<String>, next_after: Option<Cursor>) -> String {
     let rows = heads.iter().map(|head| {
         [
             id_cell(head.id, receipts),
-            literal(head.aggregate_id),
-            literal(head.event_type),
-            head.state.label().to_owned(),
+            one_line(head.aggregate_id),
+            one_line(head.event_type),
+            if head.kind == Some(GateKind::MissingPredecessor) { WAIT_LABEL } else { head.state.label() }.to_owned(),
             age(head.age_seconds),
             head.waiting.to_string(),
             head.cause.clone(),
             match head.scheduled_for {
                 Some(at) => format!("due at {}", text::precise_time(at)),
-                None if head.state == HeadState::Held => literal(&error_cell(None, head.cause_text, CAUSE_CHARS)),
                 None => error_cell(head.kind, head.cause_text, CAUSE_CHARS),
             },
         ]
@@ -337,20 +359,19 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, waits: Option<String>, ne
 /// `causes` is not empty. `waits` explains those of them that are waits for a predecessor.
 pub(super) fn causes_text(causes: &[CauseCount], waits: Option<String>) -> String {
     let rows = causes.iter().map(|cause| {
-        let states: Vec<_> = cause.states.iter().map(|(state, count)| format!("{count} {}", state.label())).collect();
-        let why = error_cell(cause.kinds.needing_decision().map(|(kind, _)| kind), &cause.text, CAUSE_CHARS);
         [
             cause.key.clone(),
-            states.join(", "),
+            cause.states_cell(),
             cause.waiting.to_string(),
             age(cause.oldest_seconds),
             cause.sample_id.to_string(),
-            if cause.states.contains_key(&HeadState::Held) { literal(&why) } else { why },
+            cause.event_types_cell(),
+            error_cell(cause.kinds.needing_decision().map(|(kind, _)| kind), &cause.text, CAUSE_CHARS),
         ]
     });
-    let table =
-        text::fitted(["cause", "blocked", "waiting", "oldest", "sample", "why"], rows.collect(), &["sample", "oldest"]);
-    let mut paragraphs = vec![table];
+    let header = ["cause", "blocked", "waiting", "oldest", "sample", "event types", "why"];
+
+    let mut paragraphs = vec![text::fitted(header, rows.collect(), &["sample", "oldest", "waiting"])];
     paragraphs.extend(waits);
     paragraphs.extend(explanations(&KindCounts::total(causes.iter().map(|cause| &cause.kinds))));
     paragraphs.push(next_step(causes));

@@ -123,10 +123,12 @@ fn left_in_queue(received: Received, is_stopped: bool) -> Option<String> {
 
 /// Why `--fail-if-left` fails. What a held inbox is owed does not count, like any held message.
 async fn left_in_table(store: &Store) -> Result<Vec<String>, StoreError> {
-    let Left { dead, tried } = inspect::left(store).await?;
-    let unsent = (dead > 0 || tried > 0).then(|| {
+    let Left { dead, waiting, tried } = inspect::left(store).await?;
+    let unsent = (dead + waiting + tried > 0).then(|| {
+        let waiting = if waiting > 0 { format!(", {waiting} waiting for a predecessor") } else { String::new() };
         format!(
-            "unsent messages remain: {dead} dead, {tried} waiting for a retry; see `outbox blocked` and `outbox status`"
+            "unsent messages remain: {dead} dead{waiting}, {tried} waiting for a retry; see `outbox blocked` and \
+             `outbox status`"
         )
     });
     let behind = inspect::behind(store).await?.into_iter().filter(Behind::may_lack_messages);

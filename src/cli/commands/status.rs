@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use chrono::SecondsFormat;
 use serde::Serialize;
 
+use self::backlog::{depth_text, hot_aggregates_text, what_is_left};
 use super::blocked::{self, CauseCount};
 use crate::cli::output::Output;
 use crate::config::options::database::DatabaseArgs;
@@ -16,6 +17,7 @@ use crate::inbox::discards::Discard;
 use crate::inbox::effects::{Blocker, Contradictions};
 use crate::inbox::external::{ChangedRepeats, Unhandled};
 use crate::inbox::gaps::Gap;
+use crate::inspect::backlog::HotAggregate;
 use crate::inspect::behind::Behind;
 use crate::inspect::gates::GateFilter;
 use crate::inspect::guard_waits::GuardWait;
@@ -30,6 +32,8 @@ use crate::repair::resend;
 use crate::repair::resend::records::Resend;
 use crate::{display, inbox, inspect, registry, without_inbox};
 
+mod backlog;
+
 #[derive(Serialize)]
 struct Document<'a> {
     #[serde(flatten)]
@@ -40,6 +44,9 @@ struct Document<'a> {
     /// The ten largest.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     blocked_causes: Vec<CauseCount>,
+    /// The few that hold nearly the whole backlog, the largest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    hot_aggregates: Vec<HotAggregate>,
     /// Of an inbox: how many aggregates lack a predecessor.
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting_aggregates: Option<NonZeroU64>,
@@ -138,12 +145,21 @@ struct HandlerReport {
     bottleneck: Option<Bottleneck>,
 }
 
-fn handler_reports(leases: &[RouteLease]) -> Vec<HandlerReport> {
+fn handler_reports(leases: &[RouteLease], hot_aggregates: usize) -> Vec<HandlerReport> {
+    // With fewer aggregates than slots, even the fastest database would leave slots empty.
+    let lacks_aggregates = |handler: &str| {
+        let loads = leases.iter().flat_map(|lease| &lease.handlers).filter(|load| load.handler == handler);
+        (1..loads.map(|load| load.limit).sum::<usize>()).contains(&hot_aggregates)
+    };
+
     let of_all = leases.iter().flat_map(|lease| {
         lease.handlers.iter().map(|load| HandlerReport {
             dispatcher: lease.dispatcher.clone(),
             load: load.clone(),
-            bottleneck: load.time_shares.bottleneck(),
+            bottleneck: match load.time_shares.bottleneck() {
+                Some(Bottleneck::Database) if lacks_aggregates(&load.handler) => Some(Bottleneck::Aggregates),
+                reported => reported,
+            },
         })
     });
     let mut reports: Vec<_> = of_all.collect();
@@ -169,7 +185,9 @@ async fn print(remedies: WaitRemedies, database: &DatabaseArgs, output: Output) 
     let route_conflicts = registry::route_conflicts(&store).await?;
     let late_messages = without_inbox::late_checks(&store).await;
     let broken_adoptions = inspect::broken_adoptions(&store).await?;
-    let causes = blocked::causes(&store, &GateFilter::default()).await?;
+    let mut heads = inspect::blocked::select(&store, &GateFilter::default(), false).await?;
+    let causes = blocked::causes(&store, &mut heads).await?;
+    let hot_aggregates = inspect::backlog::hot_aggregates(&store, &heads).await?;
     let waits = inspect::waits::summary(&store, blocked::LISTED_WAITS).await?;
     let stats = inspect::stats(&store).await?;
     let leases = registry::route_leases(&store).await?;
@@ -188,7 +206,8 @@ async fn print(remedies: WaitRemedies, database: &DatabaseArgs, output: Output) 
         inboxes_behind: behind.into_iter().map(InboxReport::new).collect(),
         queue_readers: readers::of_routes(&store, &leases).await?,
         unsent_notices: NonZeroU64::new(readers::unsent_notices(&store).await?),
-        handlers: handler_reports(&leases),
+        handlers: handler_reports(&leases, hot_aggregates.len()),
+        hot_aggregates,
         failing_messages: inspect::failing(&store, None).await?,
         blocking_sessions: inbox::blockers(&store).await?,
         guard_waits: inspect::guard_waits(&store).await?,
@@ -223,7 +242,8 @@ fn text(
         blocked_aggregates,
         waiting_behind_blocked,
         blocked_causes,
-        waiting_aggregates: _,
+        hot_aggregates,
+        waiting_aggregates,
         waits: _,
         troubles,
         inboxes_behind,
@@ -252,7 +272,6 @@ fn text(
     }: &Document<'_>,
     waits: Option<String>,
 ) -> String {
-    let depth = stats.depth.iter().map(|depth| [depth.status.clone(), depth.count.to_string()]);
     let is_owed = inboxes_behind.iter().any(|it| it.behind.may_lack_messages());
 
     let waiting = [
@@ -265,12 +284,21 @@ fn text(
         ("waiting behind gates", stats.waiting_behind_gates.to_string()),
         ("expired leases", stats.expired_leases.to_string()),
     ];
+    let waiting = waiting.into_iter().chain(waiting_aggregates.iter().flat_map(|count| {
+        [
+            ("waiting aggregates", count.to_string()),
+            (
+                "waiting behind missing messages",
+                (stats.waiting_for_predecessors + stats.waiting_behind_waits).to_string(),
+            ),
+        ]
+    }));
 
     let mode = require_apply.map(|is_on| ("outbox_apply", if is_on { "required" } else { "optional" }.to_owned()));
     let for_types = format!("required for {}", safe(&require_apply_for.join(", ")));
     let mode = mode.or((!require_apply_for.is_empty()).then_some(("outbox_apply", for_types)));
 
-    let mut parts = vec![text::table(["status", "messages"], depth), text::fields(waiting.into_iter().chain(mode))];
+    let mut parts = vec![depth_text(stats), text::fields(waiting.chain(mode))];
     parts.extend(inboxes_behind.iter().filter_map(InboxReport::text));
     parts.extend(pause.iter().map(|reason| format!("paused: {reason}")));
     if *lacks_dispatcher {
@@ -298,6 +326,7 @@ fn text(
     if !handlers.is_empty() {
         parts.push(handlers_text(handlers));
     }
+    parts.extend(hot_aggregates_text(hot_aggregates));
     if !failing_messages.is_empty() {
         parts.push(failing(failing_messages));
     }
@@ -317,19 +346,6 @@ fn text(
     parts.extend(unfinished_resends.iter().map(display::resend::unfinished));
 
     parts.join("\n\n")
-}
-
-/// Stands for the oldest message's age when none has been due. Any that is not yet due is then a scheduled one.
-fn what_is_left(stats: &Stats, is_owed: bool) -> String {
-    let dead = stats.depth.iter().find(|depth| depth.status == "dead").map_or(0, |depth| depth.count);
-    let left = match (dead, stats.not_yet_due) {
-        (0, 0) => "none".to_owned(),
-        (dead, 0) => format!("none is due ({dead} dead)"),
-        (0, scheduled) => format!("none is due ({scheduled} scheduled)"),
-        (dead, scheduled) => format!("none is due ({dead} dead, {scheduled} scheduled)"),
-    };
-
-    if is_owed { format!("{left}, but an inbox is owed done messages") } else { left }
 }
 
 /// What the default of `group-batching` means for one queue. The dispatchers' own setting is not known here.
@@ -446,9 +462,15 @@ fn handlers_text(reports: &[HandlerReport]) -> String {
 
 fn failing(messages: &[Failing]) -> String {
     let rows = messages.iter().map(|message| {
-        [message.id.to_string(), exact_name(&message.aggregate_id), age(message.age_seconds), one_line(&message.error)]
+        [
+            message.id.to_string(),
+            exact_name(&message.aggregate_id),
+            exact_name(&message.event_type),
+            age(message.age_seconds),
+            one_line(&message.error),
+        ]
     });
-    let table = text::wrapped(["oldest failing messages", "aggregate", "for", "error"], rows);
+    let table = text::wrapped(["oldest failing messages", "aggregate", "event", "for", "error"], rows);
     format!("{table}\nThese are being retried. See `outbox show ID`, then `retry`, `replace` or `skip` one.")
 }
 

@@ -9,6 +9,7 @@ use crate::config::input::values::Span;
 use crate::config::options::database::DatabaseArgs;
 use crate::display::text::{self, messages, one_line};
 use crate::inbox::effects::Contradictions;
+use crate::inspect::stats::{Left, is_zero};
 use crate::inspect::verify::{Finding, FoundOfAKind, QueueChanges, Verification};
 use crate::{display, inbox, inspect};
 
@@ -26,8 +27,11 @@ pub(crate) struct VerifyArgs {
 #[derive(Serialize)]
 struct Document<'a> {
     ok: bool,
-    /// Up to 10,000.
+    /// Up to 10,000, together with `waiting`.
     dead: i64,
+    /// Stored as dead, but only waiting for a predecessor.
+    #[serde(skip_serializing_if = "is_zero")]
+    waiting: i64,
     #[serde(flatten)]
     report: &'a Verification,
     /// Only where a handler calls `outbox_apply`.
@@ -57,9 +61,9 @@ pub(crate) async fn execute(args: VerifyArgs, database: &DatabaseArgs, output: O
     let violations = report.verified.violations() + contradictions.total();
     let is_compared = expects_records && (!contradictions.unverified || contradictions.total() > 0);
     let not_applied = is_compared.then(|| inspect::verify::findings_of(&contradictions));
-    let dead = inspect::left(&store).await?.dead;
-    let document = Document { ok: violations == 0, dead, report: &report, not_applied, contradictions };
-    output.write(&document, || text(&report, &document.contradictions, dead))?;
+    let Left { dead, waiting, .. } = inspect::left(&store).await?;
+    let document = Document { ok: violations == 0, dead, waiting, report: &report, not_applied, contradictions };
+    output.write(&document, || text(&document))?;
     match violations {
         0 => Ok(()),
         1 => Err(anyhow::anyhow!("1 violation: apply the remedies in the report")),
@@ -67,11 +71,8 @@ pub(crate) async fn execute(args: VerifyArgs, database: &DatabaseArgs, output: O
     }
 }
 
-fn text(
-    Verification { verified, queue_changes, .. }: &Verification,
-    contradictions: &Contradictions,
-    dead: i64,
-) -> String {
+fn text(Document { dead, waiting, report, contradictions, .. }: &Document<'_>) -> String {
+    let Verification { verified, queue_changes, .. } = report;
     let mut parts = Vec::new();
 
     if !verified.findings.is_empty() {
@@ -100,7 +101,7 @@ fn text(
         count => format!(", {count} of them by the order of their claims"),
     };
     let verdict = if verified.violations() + contradictions.total() == 0 { ": no violation" } else { "" };
-    parts.push(format!("{} verified{by_claims}{verdict}{}", messages(verified.messages), unsent(dead)));
+    parts.push(format!("{} verified{by_claims}{verdict}{}", messages(verified.messages), unsent(*dead, *waiting)));
     parts.join("\n\n")
 }
 
@@ -123,11 +124,14 @@ fn changes(QueueChanges { total, first, .. }: &QueueChanges) -> String {
 }
 
 /// In order is not the same as sent.
-fn unsent(dead: i64) -> String {
-    match dead {
-        0 => String::new(),
-        _ => format!("\nnot sent: {dead} dead, and the messages they block; see `outbox blocked`"),
-    }
+fn unsent(dead: i64, waiting: i64) -> String {
+    let counts = match (dead, waiting) {
+        (0, 0) => return String::new(),
+        (_, 0) => format!("{dead} dead"),
+        (0, _) => format!("{waiting} waiting for a predecessor"),
+        _ => format!("{dead} dead, {waiting} waiting for a predecessor"),
+    };
+    format!("\nnot sent: {counts}, and the messages they block; see `outbox blocked`")
 }
 
 /// What it means, and what to do.

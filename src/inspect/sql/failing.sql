@@ -2,11 +2,11 @@
 -- Locks nothing.
 -- Zero rows: there is none.
 WITH undelivered AS (
-    SELECT o.id, o.aggregate_id, o.first_tried_at, o.last_error, o.error_code, o.status
+    SELECT o.id, o.aggregate_id, o.event_type, o.first_tried_at, o.last_error, o.error_code, o.status
     FROM outbox AS o
     WHERE $1::bigint IS NULL AND o.status IN ('pending', 'processing')
     UNION ALL
-    (SELECT o.id, o.aggregate_id, o.first_tried_at, o.last_error, o.error_code, o.status
+    (SELECT o.id, o.aggregate_id, o.event_type, o.first_tried_at, o.last_error, o.error_code, o.status
      FROM outbox AS o
      WHERE o.id = $1::bigint
      LIMIT 1)
@@ -15,7 +15,7 @@ WITH undelivered AS (
     WHERE u.status IN ('pending', 'processing')
       AND u.error_code = 'handler_failed'
 )
-SELECT f.id AS "id!", f.aggregate_id AS "aggregate_id!",
+SELECT f.id AS "id!", f.aggregate_id AS "aggregate_id!", f.event_type AS "event_type!",
        greatest(extract(epoch FROM now() - f.first_tried_at), 0)::double precision AS "age_seconds!",
        coalesce(f.last_error, '') AS "error!"
 FROM failing AS f

@@ -255,9 +255,9 @@ impl Pipeline {
         for (inbox, plan) in
             self.inboxes.iter().filter(|(_, plan)| plan.webhook.is_none() && !plan.has_embedded_handler)
         {
-            let Left { dead, tried } = inspect::left(&inbox.store).await?;
+            let Left { dead, waiting, tried } = inspect::left(&inbox.store).await?;
             ensure!(
-                dead + tried == 0,
+                dead + waiting + tried == 0,
                 "messages are waiting for a handler, and printing would count them as applied: add {}, or resolve \
                  those that `outbox blocked {}` lists",
                 if plan.service.is_some() { "a `webhook` to the file" } else { "--webhook URL" },
