@@ -78,6 +78,8 @@ pub struct Store {
     pub(crate) bounds: Option<watch::Receiver<Bounds>>,
     /// Lets a receiver wake the dispatchers that use clones of its store. `None` if the caller owns the pool.
     pub(crate) arrivals: Option<watch::Sender<()>>,
+    /// Whether errors are read without a handler's text, even if the login may read that.
+    pub(crate) withholds_texts: bool,
 }
 
 impl Store {
@@ -107,6 +109,7 @@ impl Store {
             schema: None,
             bounds: None,
             arrivals: None,
+            withholds_texts: false,
         }
     }
 

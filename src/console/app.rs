@@ -1,4 +1,7 @@
-//! The state that all requests share.
+//! The state that requests share.
+//!
+//! Operators and viewers each have an [`App`]. A handler can reach only that of its user, so a page
+//! cannot show a viewer more than a reader's login could read.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,11 +16,19 @@ use super::jobs::Jobs;
 pub(crate) struct App {
     /// In the order of `--connect`; never empty.
     pub(crate) connections: Vec<Arc<Connection>>,
-    pub(crate) jobs: Jobs,
-    pub(crate) policy: Policy,
+    pub(crate) jobs: Arc<Jobs>,
+    pub(crate) policy: Arc<Policy>,
 }
 
 impl App {
+    pub(super) fn for_viewers(&self) -> Self {
+        Self {
+            connections: self.connections.iter().map(|connection| connection.for_viewer()).collect(),
+            jobs: Arc::clone(&self.jobs),
+            policy: Arc::clone(&self.policy),
+        }
+    }
+
     /// The connection of this name, or the first if there is no name.
     pub(super) fn connection(&self, name: Option<&str>) -> Result<&Arc<Connection>, Failure> {
         self.connections.iter().find(|it| name.is_none_or(|name| it.name == name)).ok_or_else(|| {

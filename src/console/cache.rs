@@ -1,4 +1,4 @@
-//! One reading shared by all tabs, so that the database's load does not depend on their number.
+//! One reading shared by many tabs, so that the database's load does not depend on their number.
 //!
 //! Causes are computed in Rust, so grouping needs every blocked head. That reading is refreshed on demand,
 //! in at most 2% of the time.

@@ -9,7 +9,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
-use super::access::User;
 use super::cache::{Cache, Reading};
 use super::declared::{Declared, RepairPlanner};
 use super::failure::Failure;
@@ -70,12 +69,14 @@ pub(crate) struct ConnectionSpec {
     pub(crate) declared: Option<Arc<Declared>>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Connection {
     pub(super) name: String,
     pub(super) feed: Option<Transports>,
     declared: Option<Arc<Declared>>,
     /// The last probe's result; `None` before the first.
     state: watch::Sender<Option<Result<Arc<Live>, String>>>,
+    is_for_viewer: bool,
 }
 
 /// A reachable outbox or inbox.
@@ -89,20 +90,41 @@ pub(super) struct Live {
     /// Its own source, if the role may read it.
     source: Option<String>,
     pub(super) access: Access,
+    /// Whether it is limited to what a viewer may read and do.
+    pub(super) is_for_viewer: bool,
     pub(super) declared: Option<Arc<Declared>>,
     /// It has a pool of its own, so that a busy pool does not look like an outage.
     probing: Store,
     probed_at: Instant,
     /// How long a lookup may delay a page of several connections. It grows with the distance.
     lookup_timeout: Duration,
-    caches: Arc<(Cache<Status>, Cache<Census>)>,
+    caches: Arc<Caches>,
+    /// Readings have errors in them, so viewers cannot share those of operators.
+    viewer_caches: Arc<Caches>,
+}
+
+struct Caches {
+    status: Cache<Status>,
+    census: Cache<Census>,
+}
+
+impl Caches {
+    fn new() -> Arc<Self> {
+        let census = Cache::new(CENSUS_REST).with_max_rest(max_census_rest);
+        Arc::new(Self { status: Cache::new(STATUS_REST), census })
+    }
 }
 
 impl Connection {
     pub(crate) fn open(ConnectionSpec { name, login, feed, declared }: ConnectionSpec) -> Arc<Self> {
-        let connection = Arc::new(Self { name, feed, declared, state: watch::Sender::new(None) });
+        let connection = Arc::new(Self { name, feed, declared, state: watch::Sender::new(None), is_for_viewer: false });
         tokio::spawn(Arc::clone(&connection).watch(login));
         connection
+    }
+
+    /// The same connection, limited to what a reader's login can read and do.
+    pub(super) fn for_viewer(&self) -> Arc<Self> {
+        Arc::new(Self { is_for_viewer: true, ..self.clone() })
     }
 
     pub(crate) async fn first_probe(&self) {
@@ -111,6 +133,7 @@ impl Connection {
 
     pub(super) fn live(&self) -> Result<Arc<Live>, Failure> {
         match self.state.borrow().clone() {
+            Some(Ok(live)) if self.is_for_viewer => Ok(Arc::new(live.for_viewer())),
             Some(Ok(live)) => Ok(live),
             Some(Err(error)) => Err(Failure::unavailable(format!("{} is unavailable: {error}", self.name))),
             None => Err(Failure::unavailable(format!("{} has not responded yet. Reload in a moment.", self.name))),
@@ -181,11 +204,13 @@ impl Live {
             schema: surroundings.schema.unwrap_or_default(),
             source: schema::source(&store).await.ok(),
             access: inspect::access(&store).await?,
+            is_for_viewer: false,
             declared,
             probing,
             probed_at: Instant::now(),
             lookup_timeout: MAX_LOOKUP_TIMEOUT,
-            caches: Arc::new((Cache::new(STATUS_REST), Cache::new(CENSUS_REST).with_max_rest(max_census_rest))),
+            caches: Caches::new(),
+            viewer_caches: Caches::new(),
             store,
         })
     }
@@ -196,6 +221,16 @@ impl Live {
         let access = inspect::access(&self.probing).await?;
         let lookup_timeout = (SHARED_PAGE_WAIT + 4 * started.elapsed()).min(MAX_LOOKUP_TIMEOUT);
         Ok(Self { access, probed_at: Instant::now(), lookup_timeout, ..self.clone() })
+    }
+
+    fn for_viewer(&self) -> Self {
+        Self {
+            store: Store { withholds_texts: true, ..self.store.clone() },
+            access: Access { can_operate: false, exceeds_responder: false, ..self.access.clone() },
+            is_for_viewer: true,
+            caches: Arc::clone(&self.viewer_caches),
+            ..self.clone()
+        }
     }
 
     /// The database clock (P6).
@@ -272,30 +307,32 @@ impl Live {
     }
 
     /// Whether to offer actions. `access` and the database's privileges enforce this.
-    pub(super) const fn allows(&self, user: &User) -> bool {
-        user.is_operator && self.access.can_operate
+    pub(super) const fn allows_actions(&self) -> bool {
+        self.access.can_operate
     }
 
     /// Whether to offer more than retries and holds.
-    pub(super) const fn allows_all(&self, user: &User) -> bool {
-        self.allows(user) && self.access.exceeds_responder
+    pub(super) const fn allows_all(&self) -> bool {
+        self.allows_actions() && self.access.exceeds_responder
     }
 
     pub(super) async fn status(&self, wait: Duration) -> Option<Arc<Reading<Status>>> {
         let live = self.clone();
         let read = Box::pin(async move { Status::read(&live.store, live.now()).await });
-        self.caches.0.get(wait, bounded(read)).await
+        self.caches.status.get(wait, bounded(read)).await
     }
 
     pub(super) async fn blocked(&self, wait: Duration) -> Option<Arc<Reading<Census>>> {
         let store = self.store.clone();
-        self.caches.1.get(wait, bounded(async move { blocked::census(&store, MAX_BLOCKED).await })).await
+        self.caches.census.get(wait, bounded(async move { blocked::census(&store, MAX_BLOCKED).await })).await
     }
 
     /// Call this after an action, so that the next page shows its effect.
     pub(super) fn changed(&self) {
-        self.caches.0.expire();
-        self.caches.1.expire();
+        for caches in [&self.caches, &self.viewer_caches] {
+            caches.status.expire();
+            caches.census.expire();
+        }
     }
 }
 

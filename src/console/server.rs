@@ -43,8 +43,17 @@ const HEADERS: [(&str, &str); 6] = [
     ("cross-origin-resource-policy", "same-origin"),
 ];
 
+/// What each kind of user gets. Only [`guard`] has both.
+#[derive(Clone)]
+struct Apps {
+    operators: Arc<App>,
+    viewers: Arc<App>,
+}
+
 pub(crate) async fn serve(listener: TcpListener, app: Arc<App>, stop: CancellationToken) -> std::io::Result<()> {
     let asset = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
+
+    let apps = Apps { operators: Arc::clone(&app), viewers: Arc::new(app.for_viewers()) };
 
     let router = Router::new()
         .route("/", get(overview::show))
@@ -76,14 +85,13 @@ pub(crate) async fn serve(listener: TcpListener, app: Arc<App>, stop: Cancellati
         .method_not_allowed_fallback(async || {
             Failure::new(StatusCode::METHOD_NOT_ALLOWED, "This address belongs to a form. Go back to its page.")
         })
-        .layer(from_fn_with_state(Arc::clone(&app), guard))
+        .layer(from_fn_with_state(apps, guard))
         // These have no data, and the sign-in page and probes need them.
         .route("/healthz", get("ok\n"))
         .route("/console.css", asset("text/css; charset=utf-8", include_str!("assets/console.css")))
         .route("/console.js", asset("text/javascript; charset=utf-8", include_str!("assets/console.js")))
         .route("/icon.svg", asset("image/svg+xml", include_str!("assets/icon.svg")))
-        .layer(axum::middleware::map_response(with_headers))
-        .with_state(Arc::clone(&app));
+        .layer(axum::middleware::map_response(with_headers));
 
     let prefix = app.policy.prefix();
     link::set_prefixes(prefix, app.policy.public_prefix());
@@ -107,15 +115,16 @@ async fn with_headers(mut response: Response) -> Response {
 
 /// Authenticates and authorizes the request, then renders its page or failure.
 async fn guard(
-    State(app): State<Arc<App>>,
+    State(Apps { operators, viewers }): State<Apps>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let user = match authenticate(&app, peer, &request) {
+    let user = match authenticate(&viewers.policy, peer, &request) {
         Ok(user) => user,
-        Err(response) => return render(&app, *response, None),
+        Err(response) => return render(&viewers, *response, None),
     };
+    let app = if user.is_operator { operators } else { viewers };
 
     let is_action = !is_read(request.method());
     if is_action && !user.is_operator {
@@ -126,6 +135,7 @@ async fn guard(
     let mut parameters = url::form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
     let live = parameters.find(|(name, _)| name == "outbox").and_then(|(_, outbox)| app.live(&outbox).ok());
 
+    request.extensions_mut().insert(Arc::clone(&app));
     request.extensions_mut().insert(user.clone());
     let mut response = timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| {
         Failure::unavailable("The request timed out. Check the database, then try again.").into_response()
@@ -144,10 +154,10 @@ async fn guard(
 }
 
 /// The user, or else the response that ends the request.
-fn authenticate(app: &App, peer: SocketAddr, request: &Request) -> Result<User, Box<Response>> {
+fn authenticate(policy: &Policy, peer: SocketAddr, request: &Request) -> Result<User, Box<Response>> {
     let reject = |failure: Failure| Box::new(failure.into_response());
-    app.policy.check_origin(peer.ip(), request.method(), request.headers()).map_err(reject)?;
-    let token = match &app.policy {
+    policy.check_origin(peer.ip(), request.method(), request.headers()).map_err(reject)?;
+    let token = match policy {
         Policy::Proxy(proxy) => return proxy.user(request.headers()).map_err(reject),
         Policy::Token(token) => token,
     };

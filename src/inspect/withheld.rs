@@ -2,7 +2,7 @@
 //!
 //! That text can quote a payload, so the database moves it from `last_error` to `outbox_failure_text`. The audit
 //! log and the history of failures copy `last_error`, and so never have it. Any other login gets the key of the
-//! cause instead, so that everybody groups errors alike.
+//! cause instead, so that everybody groups errors alike. So does a viewer of the console, whatever its login.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -49,7 +49,7 @@ impl Withheld {
         let failed = failed("read the texts of errors");
         let keys = sqlx::query_file!("src/inspect/sql/cause_keys.sql", ids).fetch_all(store.executor()).await;
         let keys = keys.map_err(&failed)?;
-        if !keys.iter().any(|row| row.may_read) {
+        if store.withholds_texts || !keys.iter().any(|row| row.may_read) {
             withheld.cause_keys = keys.into_iter().filter_map(|row| Some((row.id, row.cause_key?))).collect();
             return Ok(withheld);
         }

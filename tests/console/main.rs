@@ -31,4 +31,5 @@ mod resend;
 mod resolve;
 mod roles;
 mod system;
+mod viewers;
 mod waits;

@@ -49,6 +49,13 @@ impl Page {
             .and_then(|(tag, _)| attribute(tag, "href"))
     }
 
+    /// The values of this attribute that lead to another address.
+    pub(crate) fn addresses(&self, attribute: &str) -> Vec<String> {
+        let start = format!(" {attribute}=\"");
+        let values = self.body.split(&start).skip(1).map(|rest| rest.split(['"', '#']).next().unwrap());
+        values.filter(|value| !value.is_empty()).map(unescaped).collect()
+    }
+
     #[track_caller]
     pub(crate) fn is(&self, status: u16) -> &Self {
         assert_eq!(self.status, status, "{}", self.text());

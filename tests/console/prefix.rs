@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use crate::fixture::{ERROR, Fixture, MESSAGE, actions, audited, cause, gated};
-use crate::page::Page;
 use crate::process::PROXY;
 
 const PREFIX: &str = "/tools/outbox";
@@ -11,13 +10,6 @@ const PREFIX: &str = "/tools/outbox";
 async fn fixture() -> Fixture {
     let url = format!("--public-url=https://outbox.example.com{PREFIX}/");
     Fixture::on(gated(1).await, &[&url, PROXY[1], PROXY[2], PROXY[3]]).await
-}
-
-/// The values of this attribute that lead to another address.
-fn addresses(page: &Page, attribute: &str) -> Vec<String> {
-    let start = format!(" {attribute}=\"");
-    let values = page.body.split(&start).skip(1).map(|rest| rest.split(['"', '#']).next().unwrap());
-    values.filter(|value| !value.is_empty()).map(|value| value.replace("&amp;", "&")).collect()
 }
 
 #[tokio::test]
@@ -30,8 +22,8 @@ async fn every_link_and_form_has_the_prefix() {
     while let Some(address) = pending.pop() {
         if seen.insert(address.clone()) {
             let page = it.client.get(&address).await;
-            let links = [addresses(page.is(200), "href"), addresses(&page, "src")].concat();
-            for found in links.iter().chain(&addresses(&page, "action")) {
+            let links = [page.is(200).addresses("href"), page.addresses("src")].concat();
+            for found in links.iter().chain(&page.addresses("action")) {
                 assert!(found.starts_with(&format!("{PREFIX}/")), "{address} has {found}");
             }
             pending.extend(links);

@@ -59,7 +59,7 @@ pub(crate) struct ConsoleArgs {
     /// Members may read, act and view payloads; repeatable
     #[arg(long, help_heading = PROXY, value_name = "GROUP", value_parser = group, requires = "trusted_proxy")]
     operator_group: Vec<String>,
-    /// Members may read everything but payloads; repeatable
+    /// Members may read all but payloads and handlers' texts; repeatable
     #[arg(long, help_heading = PROXY, value_name = "GROUP", value_parser = group, requires = "trusted_proxy")]
     viewer_group: Vec<String>,
     /// The header with the user's name, for the audit log
@@ -229,7 +229,7 @@ pub(super) async fn serve(
     let _late = timeout(STARTUP_WAIT, join_all(connections.iter().map(|it| it.first_probe()))).await;
 
     announce(&policy.link(address), address)?;
-    let app = Arc::new(App { connections, jobs: Jobs::new(stop.clone()), policy });
+    let app = Arc::new(App { connections, jobs: Arc::new(Jobs::new(stop.clone())), policy: Arc::new(policy) });
     let server = tokio::spawn(server::serve(listener, Arc::clone(&app), stop.clone()));
     stop.cancelled().await;
     let _late = timeout(SHUTDOWN_GRACE, async { tokio::join!(server, app.jobs.finished()) }).await;

@@ -86,7 +86,7 @@ pub(crate) async fn run(
         return Err(format!("the first messages have no header `{name}`: enter its exact name, without quotes"));
     }
 
-    preview(&job, &plan, &resolution, &selection).await.map_err(|error| error.to_string())?;
+    preview(&job, &plan, &resolution, &selection);
 
     let total = plan.accepted().len() as u64;
     if total == 0 {
@@ -100,19 +100,9 @@ pub(crate) async fn run(
 }
 
 /// Puts what the operator should know before confirming into the job's state.
-async fn preview(
-    job: &Job,
-    plan: &Plan<'_>,
-    resolution: &Resolution,
-    selection: &BulkSelection,
-) -> Result<(), StoreError> {
-    let example = match plan.accepted().next() {
-        Some(id) => inspect::show(&job.request.live.store, id).await?.and_then(|row| row.last_error),
-        None => None,
-    };
-
+fn preview(job: &Job, plan: &Plan<'_>, resolution: &Resolution, selection: &BulkSelection) {
     job.update(|state| {
-        state.example = example;
+        state.example = plan.accepted().next();
         state.overrides = plan.overrides().iter().map(override_warning).collect();
         state.notes.extend(plan.warning().map(|warning| format!("Warning: {warning}.")));
         state.notes.extend(reordering_warning(plan.reordered()).map(|warning| format!("{warning}.")));
@@ -129,7 +119,6 @@ async fn preview(
             Resolution::RemoveHeader(name) => format!("Each is sent again without the header `{name}`."),
         });
     });
-    Ok(())
 }
 
 /// Resolves the confirmed messages, and keeps the job's counts current.

@@ -83,8 +83,8 @@ pub(crate) struct JobState {
     pub(crate) rejected: u64,
     /// The first of those, with the cause.
     pub(crate) rejections: Vec<(MessageId, String)>,
-    /// The error of the first selected gate.
-    pub(crate) example: Option<String>,
+    /// The first selected gate. Its error is read for each user, since viewers may not see all of it.
+    pub(crate) example: Option<MessageId>,
     /// The warning for each kind of gate on which the action overrides a promise.
     pub(crate) overrides: Vec<String>,
     /// What to know before confirming.

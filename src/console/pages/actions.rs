@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
@@ -20,6 +19,8 @@ use crate::console::ui::layout::{Page, Tone, chip, empty, notice, table};
 use crate::console::ui::link::{self, href};
 use crate::console::ui::text::{counted, name, number, prose, quote, rate, time};
 use crate::display::text::age;
+use crate::inspect;
+use crate::message::MessageId;
 
 /// How long a request waits for the next phase, which spares most jobs an intermediate page.
 const PHASE_WAIT: Duration = Duration::from_secs(2);
@@ -44,7 +45,7 @@ pub(super) async fn open(job: &Job) -> Redirect {
     Redirect::to(&own("/action", job))
 }
 
-pub(crate) async fn list(State(app): State<Arc<App>>) -> Page {
+pub(crate) async fn list(Extension(app): Extension<Arc<App>>) -> Page {
     let jobs = app.jobs.all();
     let rows = jobs.iter().map(|job| {
         let state = job.state();
@@ -86,15 +87,27 @@ fn phase(state: &jobs::JobState) -> Markup {
 }
 
 pub(crate) async fn show(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(Address { id }): Params<Address>,
 ) -> Result<Page, Failure> {
-    Ok(page(&*app.jobs.find(&id)?, &user, None))
+    Ok(page(&app, &*app.jobs.find(&id)?, &user, None).await)
 }
 
-fn page(job: &Job, user: &User, mistake: Option<&str>) -> Page {
+/// The error of a selected message. It is left out if the database fails, so that the job can still be stopped.
+async fn example_error(app: &App, job: &Job, id: MessageId) -> Option<String> {
+    let connection = app.connection(Some(&job.request.live.name)).ok()?;
+    connection.briefly(true, async |live| inspect::show(&live.store, id).await).await.ok()??.last_error
+}
+
+async fn page(app: &App, job: &Job, user: &User, mistake: Option<&str>) -> Page {
     let state = job.state();
+    let shows_plan = matches!(state.phase, Phase::Unconfirmed | Phase::Failed) && state.done == 0;
+    let example = match state.example.filter(|_| shows_plan) {
+        Some(id) => example_error(app, job, id).await,
+        None => None,
+    };
+
     let Request { live, verb, subject, href, by, reason, rate, command } = &job.request;
     let sentence = |text: &str| prose(&command::with_schema(live, text));
     let rejections = state.rejections.iter().map(|(id, cause)| vec![link::message(&live.name, *id), sentence(cause)]);
@@ -115,8 +128,8 @@ fn page(job: &Job, user: &User, mistake: Option<&str>) -> Page {
                         (fate(&state))
                         @if !state.results.is_empty() { ul.notes { @for result in &state.results { li { (sentence(result)) } } } }
                     }
-                    @if matches!(state.phase, Phase::Unconfirmed | Phase::Failed) && state.done == 0 {
-                        @if let Some(example) = &state.example { p.error { (quote(example)) } }
+                    @if shows_plan {
+                        @if let Some(example) = &example { p.error { (quote(example)) } }
                         @for warning in &state.overrides { (notice(Tone::Bad, &html! { span { (prose(warning)) } })) }
                         ul.notes { @for note in &state.notes { li { (sentence(note)) } } }
                     }
@@ -218,7 +231,7 @@ fn controls(job: &Job, state: &jobs::JobState, user: &User) -> Markup {
 }
 
 pub(crate) async fn confirm(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(Address { id }): Params<Address>,
     Fields(Confirmation { count }): Fields<Confirmation>,
@@ -232,7 +245,8 @@ pub(crate) async fn confirm(
     let state = job.state();
     if state.phase == Phase::Unconfirmed {
         if ![state.total.to_string(), number(state.total)].iter().any(|total| total == count.trim()) {
-            let page = page(&job, &user, Some("That is not the number of messages, so nothing was changed."));
+            let page =
+                page(&app, &job, &user, Some("That is not the number of messages, so nothing was changed.")).await;
             return Ok((StatusCode::UNPROCESSABLE_ENTITY, page).into_response());
         }
         job.confirm();
@@ -241,7 +255,7 @@ pub(crate) async fn confirm(
 }
 
 pub(crate) async fn stop(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(Address { id }): Params<Address>,
 ) -> Result<Redirect, Failure> {

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::State;
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::chain::Chain;
 use super::timeline::{self, Arrivals};
 use super::{holds, resend};
-use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::connection::Live;
 use crate::console::extract::Params;
@@ -56,8 +54,7 @@ struct Records {
 }
 
 pub(crate) async fn show(
-    State(app): State<Arc<App>>,
-    Extension(user): Extension<User>,
+    Extension(app): Extension<Arc<App>>,
     Params(Address { outbox, id, before }): Params<Address>,
 ) -> Result<Page, Failure> {
     let live = app.live(&outbox)?;
@@ -86,13 +83,7 @@ pub(crate) async fn show(
     let (stuck, others): (Vec<_>, Vec<_>) = records.inboxes.iter().partition(|it| is_flowing && it.head.is_some());
     let mut places = Vec::new();
     for place in stuck.iter().map(|it| &it.inbox).chain([&live]).chain(others.iter().map(|it| &it.inbox)) {
-        places.push(hold_section(
-            place,
-            &user,
-            &id,
-            holds::find(place, HoldKind::Aggregate, &id).await?,
-            places.is_empty(),
-        ));
+        places.push(hold_section(place, &id, holds::find(place, HoldKind::Aggregate, &id).await?, places.is_empty()));
     }
 
     let lost_at = records.inboxes.iter().find(|it| it.has_loss()).map(|it| it.inbox.name.as_str());
@@ -107,7 +98,7 @@ pub(crate) async fn show(
             @if let Some(head) = &head { (obstacle(&live, head, records.wait.as_ref())) }
             (wait_notice(&live, records.wait.as_slice(), 1))
             @for it in &records.inboxes { @if let Some(head) = &it.head { (obstacle(&it.inbox, head, it.wait.as_ref())) } }
-            @for it in &records.inboxes { (it.loss(&live, &user, &id)) }
+            @for it in &records.inboxes { (it.loss(&live, &id)) }
             (unavailable)
             section.card {
                 header {
@@ -135,7 +126,7 @@ pub(crate) async fn show(
         }
         div.halves {
             section.card { h2 { "Hold" } @for place in &places { (place) } }
-            @if live.allows_all(&user) {
+            @if live.allows_all() {
                 section.card #resend {
                     details open[lost_at.is_some()] {
                         summary { h2 { "Resend" } }
@@ -150,11 +141,11 @@ pub(crate) async fn show(
 }
 
 /// The aggregate's hold in one outbox or inbox, or the form that places it.
-fn hold_section(live: &Live, user: &User, aggregate: &str, hold: Option<Hold>, is_first: bool) -> Markup {
+fn hold_section(live: &Live, aggregate: &str, hold: Option<Hold>, is_first: bool) -> Markup {
     if let Some(hold) = hold {
         return html! {
             p { "Held in " (live.name) " by " (name(&hold.held_by)) " since " (time(hold.held_at)) ": " (quote(&hold.reason)) }
-            @if live.allows(user) { (holds::unhold_form(live, &hold)) }
+            @if live.allows_actions() { (holds::unhold_form(live, &hold)) }
         };
     }
     let body = html! {
@@ -162,7 +153,7 @@ fn hold_section(live: &Live, user: &User, aggregate: &str, hold: Option<Hold>, i
             "It has no hold of its own in " (live.name) ". A hold there pauses its messages for "
             @if live.is_inbox { "this consumer only" } @else { "every consumer" } ", except unordered ones and those already claimed."
         }
-        @if live.allows(user) { (holds::hold_form(live, aggregate)) }
+        @if live.allows_actions() { (holds::hold_form(live, aggregate)) }
     };
     html! { @if is_first { (body) } @else { details { summary { "In " (live.name) } (body) } } }
 }

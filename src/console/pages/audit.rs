@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use chrono::SecondsFormat;
@@ -67,7 +67,10 @@ impl Address {
     }
 }
 
-pub(crate) async fn show(State(app): State<Arc<App>>, Params(address): Params<Address>) -> Result<Response, Failure> {
+pub(crate) async fn show(
+    Extension(app): Extension<Arc<App>>,
+    Params(address): Params<Address>,
+) -> Result<Response, Failure> {
     let connection = app.connection(address.outbox.as_deref())?;
     let listed = async { list(&*connection.live()?, &address).await }.await;
     let body = html! {
@@ -124,7 +127,10 @@ pub(super) fn entries(live: &Live, entries: &[Answered]) -> Markup {
 }
 
 /// Streams every matching entry. A failure aborts the download, so a partial file is never complete.
-pub(crate) async fn export(State(app): State<Arc<App>>, Params(address): Params<Address>) -> Result<Response, Failure> {
+pub(crate) async fn export(
+    Extension(app): Extension<Arc<App>>,
+    Params(address): Params<Address>,
+) -> Result<Response, Failure> {
     let live = app.connection(address.outbox.as_deref())?.live()?;
     let file = format!("attachment; filename=\"audit-{}.csv\"", live.name);
     let message = address.message(&live).await?;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -130,7 +129,7 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all
 }
 
 pub(crate) async fn plan(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(filter): Params<Filter>,
     Fields(form): Fields<Form>,

@@ -4,18 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::State;
 use futures::future::join_all;
 use maud::{Markup, html};
 
 use super::bulk;
 use super::filter::Filter;
-use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::connection::{Connection, Live, MAX_BLOCKED, MAX_WAITING, SHARED_PAGE_WAIT};
 use crate::console::extract::Params;
 use crate::console::failure::Failure;
-use crate::console::ui::form::read_only;
+use crate::console::ui::form::not_offered;
 use crate::console::ui::layout::{Page, Tone, chip, empty, notice, table};
 use crate::console::ui::link::{self, href, pager};
 use crate::console::ui::state::tone;
@@ -47,16 +45,12 @@ fn states(group: &Group<'_>) -> Markup {
     }
 }
 
-pub(crate) async fn show(
-    State(app): State<Arc<App>>,
-    Extension(user): Extension<User>,
-    Params(filter): Params<Filter>,
-) -> Result<Page, Failure> {
+pub(crate) async fn show(Extension(app): Extension<Arc<App>>, Params(filter): Params<Filter>) -> Result<Page, Failure> {
     let wanted = filter.gates()?;
     let connections = match filter.outbox.as_str() {
         "" => &app.connections[..],
         name if filter.fingerprint.is_empty() => std::slice::from_ref(app.connection(Some(name))?),
-        name => return one(&*app.live(name)?, &user, &filter, &wanted).await,
+        name => return one(&*app.live(name)?, &filter, &wanted).await,
     };
     let sections = join_all(connections.iter().map(|connection| section(connection, &filter, &wanted))).await;
     let body = html! {
@@ -166,7 +160,7 @@ fn advice(live: &Live, state: HeadState) -> Markup {
     notice(Tone::Neutral, &text)
 }
 
-async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> Result<Page, Failure> {
+async fn one(live: &Live, filter: &Filter, wanted: &GateFilter) -> Result<Page, Failure> {
     let mut reading = live.blocked(OWN_PAGE_WAIT).await;
 
     // A link to a new cause must not find it resolved.
@@ -244,7 +238,7 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
                 }
                 section.card.first {
                     (bulk::heading(group, behind))
-                    @if live.allows(user) { (bulk::form(filter, group, behind, live.allows_all(user))) } @else { (read_only(user)) }
+                    @if live.allows_actions() { (bulk::form(filter, group, behind, live.allows_all())) } @else { (not_offered(live)) }
                 }
             }
         } @else {

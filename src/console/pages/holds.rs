@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use chrono::DateTime;
@@ -157,23 +156,22 @@ pub(super) fn unhold_form(live: &Live, hold: &Hold) -> Markup {
 }
 
 pub(crate) async fn show(
-    State(app): State<Arc<App>>,
-    Extension(user): Extension<User>,
+    Extension(app): Extension<Arc<App>>,
     Params(first): Params<Address>,
 ) -> Result<Response, Failure> {
     let connection = app.connection(first.outbox.as_deref())?;
-    let listed = async { list(&*connection.live()?, &user, &first).await }.await;
+    let listed = async { list(&*connection.live()?, &first).await }.await;
     let body = html! {
         h1 { "Holds" }
         p.lead { "A hold pauses an aggregate, a type or a destination until an operator releases it." }
         (tabs("/holds", app.connections.iter().map(|it| it.name.as_str()), &connection.name))
         section.card { @match &listed { Ok(listed) => (listed), Err(failure) => (notice(Tone::Bad, &prose(&failure.text))) } }
-        @if let Some(live) = connection.live().ok().filter(|live| live.allows(&user)) { (TypedHold::default().card(&live, None)) }
+        @if let Some(live) = connection.live().ok().filter(|live| live.allows_actions()) { (TypedHold::default().card(&live, None)) }
     };
     Ok((listed.err().map_or_default(|failure| failure.status), Page::new("/holds", "Holds", body)).into_response())
 }
 
-async fn list(live: &Live, user: &User, first: &Address) -> Result<Markup, Failure> {
+async fn list(live: &Live, first: &Address) -> Result<Markup, Failure> {
     let start = first.kind().map(|kind| (kind, first.name.as_str()));
     let mut holds = operator::holds_from(&live.store, start, PAGE_SIZE + 1, MAX_WAITING).await?;
     let next = (holds.len() > PAGE_SIZE as usize).then(|| holds.pop()).flatten();
@@ -187,7 +185,7 @@ async fn list(live: &Live, user: &User, first: &Address) -> Result<Markup, Failu
             html! { (name(&hold.held_by)) p.detail { (time(hold.held_at)) } },
             html! {
                 (quote(&hold.reason))
-                @if live.allows(user) { details { summary { "Release" } (unhold_form(live, hold)) } }
+                @if live.allows_actions() { details { summary { "Release" } (unhold_form(live, hold)) } }
             },
         ]
     });
@@ -199,7 +197,7 @@ async fn list(live: &Live, user: &User, first: &Address) -> Result<Markup, Failu
 }
 
 pub(crate) async fn hold(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(address): Params<Address>,
     Fields(form): Fields<Form>,
@@ -216,7 +214,7 @@ pub(crate) async fn hold(
 }
 
 pub(crate) async fn place(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(address): Params<Address>,
     Fields(form): Fields<TypedHold>,
@@ -239,7 +237,7 @@ pub(crate) async fn place(
 }
 
 pub(crate) async fn unhold(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(address): Params<Address>,
     Fields(form): Fields<Form>,

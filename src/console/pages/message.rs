@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -16,7 +15,7 @@ use crate::console::command::Command;
 use crate::console::connection::Live;
 use crate::console::extract::{Fields, Params};
 use crate::console::failure::Failure;
-use crate::console::ui::form::{buttons, needs_operator, read_only};
+use crate::console::ui::form::{buttons, not_offered};
 use crate::console::ui::json::indented;
 use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, cause_href, href};
@@ -55,7 +54,7 @@ pub(crate) struct PayloadForm {
 }
 
 pub(crate) async fn show(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(address): Params<Address>,
 ) -> Result<Page, Failure> {
@@ -63,7 +62,7 @@ pub(crate) async fn show(
 }
 
 pub(crate) async fn show_payload(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(address): Params<Address>,
     Fields(form): Fields<PayloadForm>,
@@ -120,7 +119,7 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
         (obstacles)
         @for consumer in owed.consumers(id) { (debt(consumer)) }
         (unavailable)
-        @for it in &inboxes { (it.loss(live, user, &row.aggregate_id)) }
+        @for it in &inboxes { (it.loss(live, &row.aggregate_id)) }
         div.columns {
             div {
                 @if let Some(error) = row.last_error.as_ref().filter(|_| row.status != Status::Done) {
@@ -140,10 +139,10 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
                 @if can_skip || blocked.is_some() {
                     section.card {
                         h2 { "Resolve" }
-                        @if live.allows(user) { (resolve::forms(&seen, row.status, effect, blocked, live.allows_all(user))) } @else { (read_only(user)) }
+                        @if live.allows_actions() { (resolve::forms(&seen, row.status, effect, blocked, live.allows_all())) } @else { (not_offered(live)) }
                     }
                 }
-                (payload_card(live, user, id, blocked.map(|_| &seen), contents.as_ref(), original.is_some()))
+                (payload_card(live, id, blocked.map(|_| &seen), contents.as_ref(), original.is_some()))
             }
             section.card {
                 h2 { "Details" }
@@ -175,7 +174,6 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
 /// The message's contents, or the button that reveals them. `replaceable` is set for a blocked head.
 fn payload_card(
     live: &Live,
-    user: &User,
     id: MessageId,
     replaceable: Option<&Seen>,
     contents: Option<&Viewed>,
@@ -186,13 +184,13 @@ fn payload_card(
 
     html! {
         section.card #payload {
-            h2 { "Payload" @if replaceable.is_some() && live.allows_all(user) { " and replacement" } }
+            h2 { "Payload" @if replaceable.is_some() && live.allows_all() { " and replacement" } }
             @if let Some(contents) = contents {
                 @if let Some(seen) = replaceable { (replace::editor(seen, contents)) } @else { (read_out(contents)) }
-            } @else if live.allows_all(user) {
+            } @else if live.allows_all() {
                 p.muted { "It may contain personal data, so the audit log records who views it." }
                 form method="post" action={ (href("/message/payload", &parameters)) @if is_replay { "#replay" } @else { "#payload" } } { (buttons("Show payload", "")) }
-            } @else if live.allows(user) { (needs_operator()) } @else { (read_only(user)) }
+            } @else { (not_offered(live)) }
         }
     }
 }

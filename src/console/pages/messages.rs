@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::State;
 use chrono::DateTime;
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::resend;
 use crate::config::input::time::moment;
-use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::connection::Live;
 use crate::console::extract::{Params, optional};
@@ -95,8 +93,7 @@ impl Address {
 }
 
 pub(crate) async fn show(
-    State(app): State<Arc<App>>,
-    Extension(user): Extension<User>,
+    Extension(app): Extension<Arc<App>>,
     Params(address): Params<Address>,
 ) -> Result<Page, Failure> {
     let live = app.connection(address.outbox.as_deref())?.live()?;
@@ -143,7 +140,7 @@ pub(crate) async fn show(
         (tabs("/messages", app.connections.iter().map(|it| it.name.as_str()), &live.name))
         section.card {
             (address.form(&live, shelf))
-            @if shelf == Shelf::Delivered && live.allows_all(&user) {
+            @if shelf == Shelf::Delivered && live.allows_all() {
                 details.replay { summary { "Replay a period" } (resend::form(&app, &live, None, &prefill)) }
             }
             @if !messages.is_empty() { (table(&["Message", "Aggregate", "State", time_heading], rows)) }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::Extension;
 use futures::future::join_all;
 use maud::{Markup, html};
 
@@ -48,7 +48,7 @@ const LONG_GUARD_WAIT_SECONDS: f64 = 60.0;
 
 type Finding = (Tone, Markup);
 
-pub(crate) async fn show(State(app): State<Arc<App>>) -> Page {
+pub(crate) async fn show(Extension(app): Extension<Arc<App>>) -> Page {
     let mut cards = join_all(app.connections.iter().map(|connection| card(&app, connection))).await;
 
     let named = |tone| {

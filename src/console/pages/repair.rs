@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::State;
-use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -19,7 +17,7 @@ use crate::console::declared::RepairPlanner;
 use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
 use crate::console::jobs::{Request, repair};
-use crate::console::ui::form::{buttons, needs_operator, read_only, reason};
+use crate::console::ui::form::{buttons, not_offered, reason};
 use crate::console::ui::layout::Page;
 use crate::console::ui::link::{self, href, repair_href};
 
@@ -57,8 +55,7 @@ fn planner(live: &Live) -> Result<RepairPlanner, Failure> {
 }
 
 pub(crate) async fn show(
-    State(app): State<Arc<App>>,
-    Extension(user): Extension<User>,
+    Extension(app): Extension<Arc<App>>,
     Params(Address { outbox }): Params<Address>,
 ) -> Result<Page, Failure> {
     let live = app.live(&outbox)?;
@@ -72,25 +69,22 @@ pub(crate) async fn show(
             "An aggregate that waits for one of them then continues in order."
         }
         section.card {
-            @if live.allows_all(&user) {
+            @if live.allows_all() {
                 p.muted { "Nothing is changed until you have confirmed the plan." }
                 form.stack method="post" action=(href("/repair/plan", &[("outbox", &live.name)])) { (reason("")) (buttons("Review", "primary")) }
-            } @else if live.allows(&user) { (needs_operator()) } @else { (read_only(&user)) }
+            } @else { (not_offered(&live)) }
         }
     };
     Ok(Page::new("", &format!("Repair {}", live.name), body))
 }
 
 pub(crate) async fn plan(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(Address { outbox }): Params<Address>,
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
     let live = app.operable(&outbox)?;
-    if !live.allows_all(&user) {
-        return Err(Failure::new(StatusCode::FORBIDDEN, "A repair needs the operator role, so nothing was changed."));
-    }
     let planner = planner(&live)?;
 
     let command = Command::new(&live, "reconcile").flag("repair", true).reason(&form.reason);

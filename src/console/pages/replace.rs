@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
@@ -247,7 +246,7 @@ pub(super) fn editor(seen: &Seen, contents: &Viewed) -> Markup {
 }
 
 pub(crate) async fn submit(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(seen): Params<Seen>,
     Fields(form): Fields<Form>,

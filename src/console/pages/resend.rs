@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -105,7 +104,7 @@ pub(super) fn form(app: &App, live: &Live, aggregate: Option<&str>, prefill: &Fo
 }
 
 pub(crate) async fn plan(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(Address { outbox, id }): Params<Address>,
     Fields(form): Fields<Form>,

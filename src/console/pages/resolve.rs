@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::State;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -231,7 +230,7 @@ fn decision(kind: GateKind, form: impl Fn(&str, &str, &str) -> Markup) -> Markup
 }
 
 pub(crate) async fn submit(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(seen): Params<Seen>,
     Fields(form): Fields<Form>,

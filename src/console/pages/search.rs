@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use futures::future::join_all;
@@ -50,7 +50,7 @@ struct Found {
 }
 
 pub(crate) async fn show(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Params(Address { q }): Params<Address>,
 ) -> Result<Response, Failure> {
     let Some(typed) = Name::parse(&q).ok().filter(|_| q.len() <= MAX_QUERY_BYTES) else {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::State;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -17,7 +16,7 @@ use crate::console::command::Command;
 use crate::console::connection::Live;
 use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
-use crate::console::ui::form::{buttons, needs_operator, read_only, reason};
+use crate::console::ui::form::{buttons, not_offered, reason};
 use crate::console::ui::layout::{Page, Tone, empty, notice};
 use crate::console::ui::link::{self, aggregate_href, href};
 use crate::console::ui::text::{name, prose};
@@ -49,8 +48,7 @@ fn digest(wait: &Awaited) -> String {
 }
 
 pub(crate) async fn show(
-    State(app): State<Arc<App>>,
-    Extension(user): Extension<User>,
+    Extension(app): Extension<Arc<App>>,
     Params(address): Params<Address>,
 ) -> Result<Page, Failure> {
     let live = app.live(&address.outbox)?;
@@ -65,13 +63,13 @@ pub(crate) async fn show(
                 ul.notes { @for missing in &wait.missing { li { (name(&missing.to_string())) } } }
                 p { (prose(GateKind::MissingPredecessor.guidance().check)) }
                 (notice(Tone::Bad, &html! { (EARLIER_LOSSES) ", so repair the inbox first. " (CONSEQUENCE) "." }))
-                @if live.allows_all(&user) {
+                @if live.allows_all() {
                     form.stack method="post" action=(href("/stop-waiting", &[("outbox", &live.name), ("id", &address.id)])) aria-label="Stop waiting" {
                         input type="hidden" name="seen" value=(digest(wait));
                         (reason(""))
                         (buttons("Stop waiting", "danger"))
                     }
-                } @else if live.allows(&user) { (needs_operator()) } @else { (read_only(&user)) }
+                } @else { (not_offered(&live)) }
             } @else { (empty("This aggregate awaits no message.")) }
         }
     };
@@ -79,7 +77,7 @@ pub(crate) async fn show(
 }
 
 pub(crate) async fn submit(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(address): Params<Address>,
     Fields(form): Fields<Form>,

@@ -7,7 +7,6 @@ use futures::future::join_all;
 use maud::{Markup, html};
 
 use super::chain::Chain;
-use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::connection::Live;
 use crate::console::ui::layout::{Tone, chip, notice};
@@ -144,7 +143,7 @@ impl Arrivals {
     }
 
     /// Names the messages that this inbox waits for or has lost, and leads to the repair.
-    pub(super) fn loss(&self, outbox: &Live, user: &User, aggregate: &str) -> Markup {
+    pub(super) fn loss(&self, outbox: &Live, aggregate: &str) -> Markup {
         if self.wait.is_some() {
             return wait_notice(&self.inbox, self.wait.as_slice(), 1);
         }
@@ -159,7 +158,7 @@ impl Arrivals {
                 " A later one has arrived, so nothing is still in flight. Resend what is missing, unless the "
                 "consumer's subscription filters it out. It then takes its place, unless a later one was tried."
             }
-            @if outbox.allows_all(user) { a.button href=(repair) { "Repair" } }
+            @if outbox.allows_all() { a.button href=(repair) { "Repair" } }
         };
         html! { @if self.has_loss() { (notice(Tone::Bad, &body)) } }
     }

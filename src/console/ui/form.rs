@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::layout::empty;
-use crate::console::access::User;
+use crate::console::connection::Live;
 use crate::console::failure::{NEEDS_OPERATOR, READ_ONLY};
 
 pub(crate) fn input(label: &str, name: &str, value: &str) -> Markup {
@@ -45,8 +45,14 @@ pub(crate) fn copied() -> Markup {
 }
 
 /// Stands in for the forms that this user cannot submit.
-pub(crate) fn read_only(user: &User) -> Markup {
-    empty(if user.is_operator { READ_ONLY } else { "You are a viewer. Actions and payloads need an operator." })
+pub(crate) fn not_offered(live: &Live) -> Markup {
+    if live.is_for_viewer {
+        empty("You are a viewer. Actions and payloads need an operator.")
+    } else if live.allows_actions() {
+        needs_operator()
+    } else {
+        empty(READ_ONLY)
+    }
 }
 
 /// Stands where a responder is not offered a form.
