@@ -61,7 +61,7 @@ pub struct Sample {
 pub struct PastSample {
     /// When it was taken.
     pub taken_at: DateTime<Utc>,
-    /// `pending` and `processing` messages; an estimate above 10,000.
+    /// `pending`, `processing` and `dead` messages; an estimate above 10,000.
     pub waiting: i64,
     /// Capped at 10,001.
     pub gated_aggregates: i64,

@@ -41,7 +41,7 @@ async fn a_sample_is_recorded() {
         seed(&store, &[("b", "e")]).await;
         execute(&store, "UPDATE outbox SET created_at = now() - interval '1 hour'").await;
         let found = latest(&store).await;
-        assert_eq!((found.waiting, found.gated_aggregates, found.oldest_pending_seconds as u64 / 60), (2, 1, 60));
+        assert_eq!((found.waiting, found.gated_aggregates, found.oldest_pending_seconds as u64 / 60), (3, 1, 60));
     }
 }
 

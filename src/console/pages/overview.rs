@@ -372,11 +372,11 @@ fn tiles(live: &Live, status: &Status, heads: Option<&[Blocked]>) -> Markup {
         latest.map(|it| (now - it.taken_at).as_seconds_f64()).filter(|seconds| *seconds > LATE_SAMPLE_SECONDS);
     let sampled = sampled.map_or_default(|seconds| format!(", {} ago", age(seconds)));
 
-    let behind: i64 = heads.unwrap_or_default().iter().map(|head| head.waiting).sum();
+    let in_blocked: i64 = heads.unwrap_or_default().iter().map(|head| 1 + head.waiting).sum();
     let undelivered = latest.map(|sample| match sample.waiting {
         ..=EXACT_UP_TO => number(sample.waiting),
         // The catalog's estimate lags behind a burst.
-        estimate => format!("~{}", number(estimate.max(behind))),
+        estimate => format!("~{}", number(estimate.max(in_blocked))),
     });
 
     let blocked = heads.map(<[_]>::len);

@@ -29,7 +29,7 @@ INSERT INTO outbox_sample_history
     (slot, taken_at, waiting, gated_aggregates, oldest_pending_seconds, sent_per_second,
      blocked_without_gate, failures_per_second)
 SELECT floor(extract(epoch FROM s.taken_at) / 60)::bigint % 360, s.taken_at,
-       s.pending + s.processing, s.gated_aggregates,
+       s.pending + s.processing + s.dead, s.gated_aggregates,
        greatest(extract(epoch FROM s.taken_at - s.oldest_pending_at), 0), r.per_second,
        $1::bigint, f.per_second
 FROM outbox_sample AS s, rate AS r, failure_rate AS f
