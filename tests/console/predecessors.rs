@@ -85,6 +85,20 @@ async fn the_overview_does_not_report_a_wait_as_a_dead_message_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_page_calls_a_waiting_message_dead() {
+    let (it, inbox, _file) = waiting().await;
+    receive(&inbox, "shop", "order-1", 3, "{}").await;
+
+    assert_eq!(it.client.until("/causes?outbox=shop.billing", "1 cause").await.column(1), ["waiting"]);
+    let gate = it.client.get("/message?outbox=shop.billing&id=101").await;
+    gate.has("Paid Waits for a predecessor").lacks("Dead").lacks("Died");
+    let successor = it.client.get("/search?q=shop/3").await;
+    it.client.get(successor.location()).await.has("which is waiting");
+    let listed = it.client.get("/messages?outbox=shop.billing&state=dead").await.column(2);
+    assert!(listed[0].starts_with("Waits for a predecessor"), "{listed:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn without_the_file_a_wait_has_the_command_and_no_repair() {
     let database = Database::new().await;
     let _inbox = lose_first_message(&database).await;

@@ -24,6 +24,7 @@ use crate::inspect;
 use crate::inspect::blocked::{Blocked, Census, Group, HeadState, group};
 use crate::inspect::gates::GateFilter;
 use crate::message::Status;
+use crate::model::gate_kind::GateKind;
 
 const MAX_CAUSES: usize = 100;
 const MAX_EVENT_TYPES: usize = 3;
@@ -36,11 +37,19 @@ fn waiting(group: &Group<'_>) -> String {
     number(group.waiting) + if group.is_capped { "+" } else { "" }
 }
 
+/// The gate of a wait for a predecessor is not counted as dead.
 fn states(group: &Group<'_>) -> Markup {
+    let waits = group.kinds.needing_decision().find(|(kind, _)| *kind == GateKind::MissingPredecessor);
+    let waits = waits.map_or(0, |(_, count)| count.gates);
+    let others = group.states.iter().map(|(state, count)| {
+        (tone(*state), state.label(), if *state == HeadState::Dead { count - waits } else { *count })
+    });
+    let states: Vec<_> = others.chain([(Tone::Warning, "waiting", waits)]).filter(|(.., count)| *count > 0).collect();
+
     html! {
-        @for (state, count) in &group.states {
-            @if group.states.len() == 1 { (chip(tone(*state), state.label())) }
-            @else { (chip(tone(*state), &format!("{} {}", number(*count), state.label()))) " " }
+        @for (tone, label, count) in &states {
+            @if states.len() == 1 { (chip(*tone, label)) }
+            @else { (chip(*tone, &format!("{} {label}", number(*count)))) " " }
         }
     }
 }
@@ -55,7 +64,7 @@ pub(crate) async fn show(Extension(app): Extension<Arc<App>>, Params(filter): Pa
     let sections = join_all(connections.iter().map(|connection| section(connection, &filter, &wanted))).await;
     let body = html! {
         h1 { "Causes" }
-        p.lead { "An aggregate is blocked when its next message is dead, keeps failing, is deferred, is held, has no route, or waits out an outage." }
+        p.lead { "An aggregate is blocked when its next message is dead, waits for a predecessor, keeps failing, is deferred, is held, has no route, or waits out an outage." }
         (filter.form())
         div #causes data-live { @for section in sections { (section) } }
     };

@@ -19,7 +19,7 @@ use crate::console::ui::form::{buttons, not_offered};
 use crate::console::ui::json::indented;
 use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, cause_href, href};
-use crate::console::ui::state::{dropped, state_or_owed};
+use crate::console::ui::state::{dropped, is_wait, state_or_owed};
 use crate::console::ui::text::{name, number, quote, time};
 use crate::console::ui::waits::wait_notice;
 use crate::inbox::Receipt;
@@ -258,7 +258,8 @@ async fn obstacles(live: &Live, row: &Row) -> Result<Markup, Failure> {
             (notice(Tone::Bad, &html! { "Its type " (name(&row.aggregate_type)) " has no route. Add one to the dispatchers." }))
         }
         @if let Some(head) = &row.waits_behind {
-            (notice(Tone::Warning, &html! { span { "It waits behind message " (link::message(&live.name, head.id)) ", which is " (head.status) "." } }))
+            @let state = if wait.as_ref().is_some_and(|wait| wait.message_id == head.id) { "waiting" } else { head.status.as_str() };
+            (notice(Tone::Warning, &html! { span { "It waits behind message " (link::message(&live.name, head.id)) ", which is " (state) "." } }))
         }
         @if let Some(held) = &row.held {
             (notice(Tone::Warning, &html! { span { (name(&held.held_by)) " holds its " (held.kind) ": " (quote(&held.reason)) } }))
@@ -283,7 +284,7 @@ fn details(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup {
         ("First attempt", row.first_tried_at.map(time)),
         ("Due", (row.status == Status::Pending).then(|| time(row.available_at))),
         ("Leased to", row.lease_owner.as_deref().map(name)),
-        ("Died", row.died_at.map(time)),
+        (if is_wait(row) { "Waiting since" } else { "Died" }, row.died_at.map(time)),
         (done, row.done_at.map(time)),
         ("Reason", row.skip_reason.as_deref().map(quote)),
         ("Effect", receipt.map(|it| html! { (it.effect.label()) })),

@@ -14,10 +14,15 @@ use crate::inspect::blocked::HeadState;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::error_code::ErrorCode;
+use crate::model::gate_kind::GateKind;
 
 const BRIEF_CHARS: usize = 160;
 
 pub(crate) fn state(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup {
+    if is_wait(row) {
+        return waiting_for_predecessor();
+    }
+
     let effect = receipt.map(|it| it.effect);
     let (tone, label) = match row.status {
         Status::Done if row.skip_reason.is_some() => (Tone::Warning, "Skipped"),
@@ -54,7 +59,12 @@ pub(crate) fn state_or_owed(live: &Live, row: &Row, receipt: Option<&Receipt>, o
     if owed.inboxes(row.id).is_empty() { state(live, row, receipt) } else { chip(Tone::Warning, "Owed") }
 }
 
-/// The state of a wait's gate, which is dead only to hold its aggregate back.
+/// Whether the message is dead only to hold its aggregate back until a predecessor arrives.
+pub(crate) fn is_wait(row: &Row) -> bool {
+    row.status == Status::Dead && row.error_code.as_deref() == Some(GateKind::MissingPredecessor.code())
+}
+
+/// The state of a wait's gate.
 pub(crate) fn waiting_for_predecessor() -> Markup {
     chip(Tone::Warning, "Waits for a predecessor")
 }
