@@ -11,6 +11,8 @@ pub(crate) mod gate_kinds;
 pub(crate) mod gates;
 pub(crate) mod guard_waits;
 pub(crate) mod history;
+#[cfg(feature = "console")]
+pub(crate) mod left_out;
 pub(crate) mod list;
 pub(crate) mod lookup;
 pub(crate) mod sample;

@@ -29,6 +29,18 @@ async fn only_a_message_before_a_received_one_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_the_inbox_leaves_out_is_no_loss() {
+    let (it, inbox) = received(&[4]).await;
+    let absent = "INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state)
+                  VALUES ('order-1', 'shop', 1, 'discarded'), ('order-1', 'shop', 2, 'excluded')";
+    sql(&inbox, absent).await;
+
+    let page = it.client.until(AGGREGATE, "1 message lost on the way to billing").await;
+
+    assert_eq!(page.column(3)[..3], ["Discarded", "Excluded", "Lost"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_expired_record_is_no_loss() {
     let (it, inbox) = received(&[3]).await;
     sql(&inbox, "INSERT INTO outbox_received_expired VALUES ('order-1', 'shop', 2)").await;

@@ -111,6 +111,19 @@ async fn without_the_file_a_wait_has_the_command_and_no_repair() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_producers_pages_say_who_gave_a_message_up() {
+    let (it, _inbox, _file) = waiting().await;
+    let form = it.form("/aggregate/stop-waiting?outbox=shop.billing&id=order-1", "/stop-waiting").await;
+
+    it.client.post(&form.because("a test order")).await.is(303);
+
+    for address in ["/aggregate?outbox=shop.public&id=order-1", "/message?outbox=shop.public&id=1"] {
+        let page = it.client.until(address, "Given up by local : a test order").await;
+        page.lacks("Lost").lacks("lost on the way").lacks("No record");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_repair_stores_the_lost_message_before_its_successor() {
     let (it, inbox, _file) = waiting().await;
     let (address, confirmation) = it.client.plan(&repair_form(&it).await).await;

@@ -81,6 +81,7 @@ const CASES: &[(&str, &str, u64)] = &[
     (include_str!("../../src/inspect/sql/waits.sql"), "('{waiting-7, waiting-9, hot}', 6)", 15),
     (include_str!("../../src/inspect/sql/failures.sql"), "(7)", 5),
     (include_str!("../../src/inspect/sql/successors.sql"), "('{9, 29999}', '{hot, hot}', '{shop, other}')", 10),
+    (include_str!("../../src/inspect/sql/left_out.sql"), "('{8, 9}', '{waiting-7, hot}', '{shop, other}')", 5),
     (include_str!("../../src/inspect/sql/recent_aggregates.sql"), "", 2_000),
     (LIST, "('done', '9999-01-01', '', 0, 100, '0001-01-01')", 100),
     (LIST, "('pending', '9999-01-01', '', 0, 100, '0001-01-01')", 100),

@@ -12,12 +12,13 @@ use crate::console::connection::Live;
 use crate::console::ui::layout::{Tone, chip, notice};
 use crate::console::ui::link::{self, aggregate_href, message_href, repair_href};
 use crate::console::ui::state::{dropped, purged, remark, state, waiting_for_predecessor};
-use crate::console::ui::text::{counted, prose, time};
+use crate::console::ui::text::{counted, name, prose, quote, time};
 use crate::console::ui::waits::wait_notice;
 use crate::inbox::effects::Effect;
 use crate::inbox::{self, Receipt, Replay};
 use crate::inspect;
 use crate::inspect::behind::OwedMessages;
+use crate::inspect::left_out::{LeftOut, left_out};
 use crate::inspect::show::Row;
 use crate::inspect::waits::{self, Wait};
 use crate::message::{MessageId, Status};
@@ -37,6 +38,8 @@ pub(super) struct Arrivals {
     meant: BTreeSet<MessageId>,
     /// Done messages that the outbox still owes it (P12).
     owed: BTreeSet<MessageId>,
+    /// The messages that it lacks on purpose.
+    left_out: BTreeMap<MessageId, LeftOut>,
     /// Sent messages that it lacks, although a later one has arrived from the same destination.
     lost: BTreeSet<MessageId>,
     /// The first unfinished message of the aggregate, from any source.
@@ -110,8 +113,10 @@ impl Arrivals {
         let meant = meant.map(|row| row.id).collect();
         let is_owed = |id: &MessageId| owed.consumers(*id).any(|consumer| inbox.is_consumer(outbox, consumer));
         let owed = sent.iter().map(|row| row.id).filter(is_owed).collect();
+        // After the wait: a message that is given up meanwhile must not look lost.
+        let left_out = left_out(store, sent, sources).await?;
         let lost = BTreeSet::new();
-        let mut arrivals = Self { inbox, receipts, rows, copies, replays, meant, owed, lost, head, wait };
+        let mut arrivals = Self { inbox, receipts, rows, copies, replays, meant, owed, left_out, lost, head, wait };
 
         let lacked = |(id, successor): &(MessageId, MessageId)| {
             sent.iter().find(|row| row.id == *id && arrivals.lacks(row)).map(|row| (row, *successor))
@@ -167,7 +172,8 @@ impl Arrivals {
     fn lacks(&self, sent: &Row) -> bool {
         let id = sent.id.to_string();
         let was_sent = sent.status == Status::Done && sent.skip_reason.is_none() && !self.owed.contains(&sent.id);
-        was_sent && self.meant.contains(&sent.id) && self.receipts.iter().all(|it| it.producer_id != id)
+        let is_wanted = self.meant.contains(&sent.id) && !self.left_out.contains_key(&sent.id);
+        was_sent && is_wanted && self.receipts.iter().all(|it| it.producer_id != id)
     }
 
     /// What became of one message in this inbox.
@@ -199,8 +205,23 @@ impl Arrivals {
                 }
             }
             @if self.lost.contains(&sent.id) { (chip(Tone::Bad, "Lost")) }
+            @else if let Some(why) = self.left_out.get(&sent.id).filter(|_| receipts.is_empty()) { (explanation(why)) }
             @else if receipts.is_empty() && self.owed.contains(&sent.id) { (chip(Tone::Warning, "Owed")) }
             @else if self.lacks(sent) { (chip(Tone::Neutral, "No record")) } @else if receipts.is_empty() { span.muted { "–" } }
+        }
+    }
+}
+
+fn explanation(why: &LeftOut) -> Markup {
+    html! {
+        @match why {
+            LeftOut::GivenUp { by, at, reason } => {
+                (chip(Tone::Warning, "Given up"))
+                p.detail { "by " (name(by)) ": " (quote(reason)) }
+                p.detail { (time(*at)) }
+            }
+            LeftOut::Discarded => (chip(Tone::Neutral, "Discarded")),
+            LeftOut::Excluded => (chip(Tone::Neutral, "Excluded")),
         }
     }
 }
