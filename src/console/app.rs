@@ -52,6 +52,22 @@ impl App {
         if live.access.exceeds_responder { Ok(live) } else { Err(Failure::new(StatusCode::FORBIDDEN, NEEDS_OPERATOR)) }
     }
 
+    /// Fails unless the logins have the roles that a repair of this inbox needs.
+    pub(super) fn check_repair(&self, inbox: &Live) -> Result<(), Failure> {
+        let is_producer = |it: &Arc<Live>| it.declared.as_ref().is_some_and(|it| it.readers.contains_key(&inbox.name));
+        let mut producers = self.connections.iter().filter_map(|it| it.live().ok()).filter(is_producer);
+        if inbox.allows_all() && inbox.access.can_receive && producers.all(|it| it.allows_all()) {
+            return Ok(());
+        }
+
+        let text = if inbox.is_for_viewer {
+            "You are a viewer. A repair needs an operator."
+        } else {
+            "A repair needs the producer's operator role and the inbox's operator and receiver roles, on the primaries."
+        };
+        Err(Failure::new(StatusCode::FORBIDDEN, text))
+    }
+
     /// What this user can act as. Each database has a login of its own, so there can be several roles.
     pub(super) fn roles(&self, user: &User) -> String {
         if !user.is_operator {

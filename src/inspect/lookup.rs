@@ -23,6 +23,8 @@ pub struct Access {
     pub can_operate: bool,
     /// Whether the role may skip a message or read its payload, which a responder may not.
     pub(crate) exceeds_responder: bool,
+    /// Whether the role may store messages in an inbox, as a repair does.
+    pub(crate) can_receive: bool,
     /// The sources that dispatchers have used, newest first, and the stored one.
     pub sources: Vec<String>,
 }

@@ -2,11 +2,13 @@
 
 use ordered_outbox::Store;
 use serde_json::json;
-use test_support::program::{TempFile, die};
-use test_support::{Database, seed};
+use test_support::program::{Outbox, TempFile, die};
+use test_support::{Database, Postgres, seed};
 
 use crate::fixture::{Fixture, audited, dead, everything, inbox, receive, sql, texts};
+use crate::logins::Logins;
 use crate::page::Form;
+use crate::process::{Client, Console, PROXY};
 
 const REPAIR: &str = "/repair?outbox=shop.billing";
 const MISSING: &str = "for shop/1 (Placed)";
@@ -75,6 +77,41 @@ async fn every_page_of_a_wait_names_the_missing_message_and_leads_to_the_repair(
         page.has("outbox --service=shop --schema=billing stop-waiting --reason TEXT order-1");
         assert_eq!(page.link("Repair").as_deref(), Some(REPAIR), "{address}");
     }
+}
+
+async fn assert_no_repair_is_offered(client: &Client, needed: &str) {
+    client.until("/", "2 differences").await;
+    for address in ["/", REPAIR, "/aggregate?outbox=shop.public&id=order-1", "/message?outbox=shop.billing&id=101"] {
+        client.until(address, needed).await.lacks("/repair");
+    }
+}
+
+const DIFFERENCES: &str = "SELECT outbox_record_reconciliation('shop.billing', '1 hour', 2, 2)";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_login_that_cannot_repair_is_told_which_roles_it_needs() {
+    let (logins, file) = (Logins::on(Postgres::Latest).await, TempFile::new(FILE));
+    lose_first_message(logins.database()).await;
+    let ran =
+        Outbox::on(logins.database()).run(&["migrate", "--inbox", "--schema=billing", "--roles", logins.prefix()]);
+    assert_eq!(ran.code, 0, "{ran}");
+    logins.execute(DIFFERENCES).await;
+
+    // This operator lacks the receiver role.
+    for role in ["reader", "responder", "operator"] {
+        let console = Console::start(&logins.url(role), &["--config", file.path()]).await;
+        assert_no_repair_is_offered(&console.client().await, "the inbox's operator and receiver roles").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_viewer_is_told_that_a_repair_needs_an_operator() {
+    let (database, file) = (Database::new().await, TempFile::new(FILE));
+    lose_first_message(&database).await;
+    sql(&database.store().await, DIFFERENCES).await;
+    let it = Fixture::on(database, &[&PROXY[..], &["--config", file.path()]].concat()).await;
+
+    assert_no_repair_is_offered(&it.console.user("bob", "support"), "A repair needs an operator").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -96,9 +96,9 @@ pub(crate) async fn show(
         h1.long { (name(&id)) }
         div #timeline data-live {
             @if let Some(head) = &head { (obstacle(&live, head, records.wait.as_ref())) }
-            (wait_notice(&live, records.wait.as_slice(), 1))
+            (wait_notice(&app, &live, records.wait.as_slice(), 1))
             @for it in &records.inboxes { @if let Some(head) = &it.head { (obstacle(&it.inbox, head, it.wait.as_ref())) } }
-            @for it in &records.inboxes { (it.loss(&live, &id)) }
+            @for it in &records.inboxes { (it.loss(&app, &live, &id)) }
             (unavailable)
             section.card {
                 header {

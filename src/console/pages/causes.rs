@@ -59,7 +59,7 @@ pub(crate) async fn show(Extension(app): Extension<Arc<App>>, Params(filter): Pa
     let connections = match filter.outbox.as_str() {
         "" => &app.connections[..],
         name if filter.fingerprint.is_empty() => std::slice::from_ref(app.connection(Some(name))?),
-        name => return one(&*app.live(name)?, &filter, &wanted).await,
+        name => return one(&app, &*app.live(name)?, &filter, &wanted).await,
     };
     let sections = join_all(connections.iter().map(|connection| section(connection, &filter, &wanted))).await;
     let body = html! {
@@ -169,7 +169,7 @@ fn advice(live: &Live, state: HeadState) -> Markup {
     notice(Tone::Neutral, &text)
 }
 
-async fn one(live: &Live, filter: &Filter, wanted: &GateFilter) -> Result<Page, Failure> {
+async fn one(app: &App, live: &Live, filter: &Filter, wanted: &GateFilter) -> Result<Page, Failure> {
     let mut reading = live.blocked(OWN_PAGE_WAIT).await;
 
     // A link to a new cause must not find it resolved.
@@ -228,7 +228,7 @@ async fn one(live: &Live, filter: &Filter, wanted: &GateFilter) -> Result<Page, 
                 " waiting behind · the oldest has waited " (since(group.oldest.since, now)) (as_of(reading.started))
             }
             (truncation(&census.heads))
-            (wait_notice(live, &waits, 0))
+            (wait_notice(app, live, &waits, 0))
             @for state in group.states.keys() { (advice(live, *state)) }
             div.columns {
                 div {

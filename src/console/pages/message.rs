@@ -109,7 +109,7 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
 
     let failures = inspect::failures(&live.store, id).await?;
     let repeats: i64 = inbox::external::repeats(&live.store, id, false).await?.iter().map(|it| it.deliveries).sum();
-    let obstacles = obstacles(live, &row).await?;
+    let obstacles = obstacles(app, live, &row).await?;
 
     let body = html! {
         p.crumbs { (live.name) " / " (link::aggregate(&live.name, &row.aggregate_id)) " / " span.id { (id) } }
@@ -119,7 +119,7 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
         (obstacles)
         @for consumer in owed.consumers(id) { (debt(consumer)) }
         (unavailable)
-        @for it in &inboxes { (it.loss(live, &row.aggregate_id)) }
+        @for it in &inboxes { (it.loss(app, live, &row.aggregate_id)) }
         div.columns {
             div {
                 @if let Some(error) = row.last_error.as_ref().filter(|_| row.status != Status::Done) {
@@ -236,7 +236,7 @@ fn history(failures: &[show::Failure]) -> Markup {
     }
 }
 
-async fn obstacles(live: &Live, row: &Row) -> Result<Markup, Failure> {
+async fn obstacles(app: &App, live: &Live, row: &Row) -> Result<Markup, Failure> {
     let gate = inspect::head(&live.store, &row.aggregate_id)
         .await?
         .filter(|head| head.status == Status::Dead && head.id > row.id);
@@ -248,7 +248,7 @@ async fn obstacles(live: &Live, row: &Row) -> Result<Markup, Failure> {
     let call = inspect::calls::of(&live.store, &[row.id]).await?.remove(&row.id);
 
     Ok(html! {
-        (wait_notice(live, wait.as_slice(), 1))
+        (wait_notice(app, live, wait.as_slice(), 1))
         @if let Some(call) = call { (notice(Tone::Warning, &html! { "Note that " (display::calls::sentence(call)) "." @if call.has_succeeded() { " A skip leaves that call out of your data." } })) }
         @if is_unserved { (notice(Tone::Bad, &html! { "No dispatcher is running." })) }
         @if let Some(gate) = gate {

@@ -107,7 +107,7 @@ async fn card(app: &App, connection: &Connection) -> Finding {
     };
 
     let heads = census.as_ref().map(|census| census.value.as_ref().map(|census| &census.heads[..]));
-    let mut findings = Vec::from_iter(waits::finding(&live, &status.waits.oldest, status.waits.aggregates));
+    let mut findings = Vec::from_iter(waits::finding(app, &live, &status.waits.oldest, status.waits.aggregates));
     findings.extend(match heads {
         None => Some((Tone::Neutral, html! { "Counting blocked aggregates." })),
         Some(Err(error)) => Some((Tone::Bad, html! { "Blocked aggregates cannot be counted: " (prose(error)) })),

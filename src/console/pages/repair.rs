@@ -17,9 +17,10 @@ use crate::console::declared::RepairPlanner;
 use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
 use crate::console::jobs::{Request, repair};
-use crate::console::ui::form::{buttons, not_offered, reason};
-use crate::console::ui::layout::Page;
-use crate::console::ui::link::{self, href, repair_href};
+use crate::console::ui::form::{buttons, reason};
+use crate::console::ui::layout::{Page, empty};
+use crate::console::ui::link::{self, href};
+use crate::console::ui::waits::repair_button;
 
 /// The default of the command, which can also choose another.
 const RATE: &str = "500/s";
@@ -40,8 +41,8 @@ pub(crate) struct Form {
 /// A button for each inbox of this outbox that the console can repair.
 pub(super) fn buttons_for_readers(app: &App, outbox: &Live) -> Vec<Markup> {
     let readers = outbox.declared.iter().flat_map(|declared| declared.readers.keys());
-    let repairable = readers.filter(|name| app.live(name).is_ok_and(|inbox| inbox.repair_planner().is_some()));
-    repairable.map(|name| html! { a.button href=(repair_href(name)) { "Repair " (name) } }).collect()
+    let repairable = readers.filter_map(|name| app.live(name).ok()).filter(|inbox| inbox.repair_planner().is_some());
+    repairable.map(|inbox| repair_button(app, &inbox, &format!("Repair {}", inbox.name))).collect()
 }
 
 fn planner(live: &Live) -> Result<RepairPlanner, Failure> {
@@ -69,10 +70,10 @@ pub(crate) async fn show(
             "An aggregate that waits for one of them then continues in order."
         }
         section.card {
-            @if live.allows_all() {
+            @if let Err(refusal) = app.check_repair(&live) { (empty(&refusal.text)) } @else {
                 p.muted { "Nothing is changed until you have confirmed the plan." }
                 form.stack method="post" action=(href("/repair/plan", &[("outbox", &live.name)])) { (reason("")) (buttons("Review", "primary")) }
-            } @else { (not_offered(&live)) }
+            }
         }
     };
     Ok(Page::new("", &format!("Repair {}", live.name), body))
@@ -86,6 +87,7 @@ pub(crate) async fn plan(
 ) -> Result<Response, Failure> {
     let live = app.operable(&outbox)?;
     let planner = planner(&live)?;
+    app.check_repair(&live)?;
 
     let command = Command::new(&live, "reconcile").flag("repair", true).reason(&form.reason);
     if form.copy {

@@ -155,7 +155,7 @@ pub(super) fn forms(
 
     match blocked.and_then(|head| Some((head.kind?, &head.seen.aggregate_id))) {
         None | Some((GateKind::Failed, _)) => {}
-        Some((GateKind::MissingPredecessor, aggregate_id)) => return waiting(&seen.outbox, aggregate_id),
+        Some((GateKind::MissingPredecessor, aggregate_id)) => return waiting(&seen.outbox, aggregate_id, allows_all),
         Some((kind, _)) => return decision(kind, form),
     }
 
@@ -187,12 +187,12 @@ pub(super) fn forms(
 }
 
 /// A gate that waits for a predecessor has no form of its own.
-fn waiting(outbox: &str, aggregate_id: &str) -> Markup {
+fn waiting(outbox: &str, aggregate_id: &str, allows_all: bool) -> Markup {
     let guidance = GateKind::MissingPredecessor.guidance();
     html! {
         p { strong { (guidance.code) ": " } (prose(guidance.meaning)) }
         p { (prose(guidance.check)) }
-        p { a href=(stop_waiting_href(outbox, aggregate_id)) { "Stop waiting" } }
+        @if allows_all { p { a href=(stop_waiting_href(outbox, aggregate_id)) { "Stop waiting" } } } @else { (needs_operator()) }
     }
 }
 

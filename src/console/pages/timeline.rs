@@ -10,10 +10,10 @@ use super::chain::Chain;
 use crate::console::app::App;
 use crate::console::connection::Live;
 use crate::console::ui::layout::{Tone, chip, notice};
-use crate::console::ui::link::{self, aggregate_href, message_href, repair_href};
+use crate::console::ui::link::{self, aggregate_href, message_href};
 use crate::console::ui::state::{dropped, purged, remark, state, waiting_for_predecessor};
 use crate::console::ui::text::{counted, name, prose, quote, time};
-use crate::console::ui::waits::wait_notice;
+use crate::console::ui::waits::{repair_button, wait_notice};
 use crate::inbox::effects::Effect;
 use crate::inbox::{self, Receipt, Replay};
 use crate::inspect;
@@ -148,22 +148,20 @@ impl Arrivals {
     }
 
     /// Names the messages that this inbox waits for or has lost, and leads to the repair.
-    pub(super) fn loss(&self, outbox: &Live, aggregate: &str) -> Markup {
+    pub(super) fn loss(&self, app: &App, outbox: &Live, aggregate: &str) -> Markup {
         if self.wait.is_some() {
-            return wait_notice(&self.inbox, self.wait.as_slice(), 1);
+            return wait_notice(app, &self.inbox, self.wait.as_slice(), 1);
         }
 
-        let repair = match self.inbox.repair_planner() {
-            Some(_) => repair_href(&self.inbox.name),
-            None => aggregate_href(&outbox.name, aggregate) + "#resend",
-        };
         let body = html! {
             span {
                 strong { (counted(self.lost.len(), "message")) " lost on the way to " (self.inbox.name) "." }
                 " A later one has arrived, so nothing is still in flight. Resend what is missing, unless the "
                 "consumer's subscription filters it out. It then takes its place, unless a later one was tried."
             }
-            @if outbox.allows_all() { a.button href=(repair) { "Repair" } }
+            @if self.inbox.repair_planner().is_some() { (repair_button(app, &self.inbox, "Repair")) }
+            @else if outbox.allows_all() { a.button href={ (aggregate_href(&outbox.name, aggregate)) "#resend" } { "Repair" } }
+            @else { p.detail { "A resend needs the operator role." } }
         };
         html! { @if self.has_loss() { (notice(Tone::Bad, &body)) } }
     }

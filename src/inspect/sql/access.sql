@@ -7,6 +7,7 @@ SELECT now() AS "now!",
            AND current_setting('transaction_read_only') = 'off' AS "can_operate!",
        has_column_privilege('outbox', 'skip_reason', 'UPDATE')
            OR has_column_privilege('outbox', 'payload', 'SELECT') AS "exceeds_responder!",
+       has_function_privilege('outbox_receive(text)', 'EXECUTE') AS "can_receive!",
        ARRAY(SELECT p.source
              FROM outbox_source_period AS p
              GROUP BY p.source
