@@ -10,6 +10,8 @@ pub(crate) mod check;
 pub(crate) mod gate_kinds;
 pub(crate) mod gates;
 pub(crate) mod guard_waits;
+#[cfg(feature = "console")]
+pub(crate) mod held;
 pub(crate) mod history;
 #[cfg(feature = "console")]
 pub(crate) mod left_out;

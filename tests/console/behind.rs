@@ -56,6 +56,18 @@ async fn a_message_and_the_list_say_that_it_is_owed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_hold_of_one_inbox_counts_what_that_is_owed() {
+    let (it, _billing) = owed_to("inbox:billing").await;
+    let hold = r#"
+        INSERT INTO outbox_destination (kind, name, reported_by, routes, labels, routes_until)
+        VALUES ('dispatcher', 'd', 'd', '{}', '{"": "inbox:billing+inbox:mail"}', now() + interval '1 h');
+        INSERT INTO outbox_hold (kind, name, reason, held_by) VALUES ('queue', 'inbox:billing', 'x', 'ann')"#;
+    sql(&it.store, hold).await;
+
+    assert_eq!(it.client.get("/holds").await.column(1), ["1"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_audit_log_says_what_changed_for_a_consumer() {
     let it = Fixture::new(0).await;
     let changes = "SELECT outbox_add_consumer('inbox:mail', '{order}', '-infinity', 'ann', 'new');

@@ -1,6 +1,6 @@
-//! Holds on a name that the operator types.
+//! Holds on a name that the operator types, and what waits under them.
 
-use crate::fixture::{Fixture, audited};
+use crate::fixture::{Fixture, audited, sql};
 use crate::page::Form;
 
 async fn form(it: &Fixture, name: &str) -> Form {
@@ -35,4 +35,19 @@ async fn an_unknown_type_can_be_held_in_advance() {
     it.client.submit(&refused.form("/holds/place").with("in_advance", "true")).await;
 
     assert_eq!(audited(&it.store).await, ["local hold refund"]);
+}
+
+#[tokio::test]
+async fn the_list_counts_what_waits_under_each_kind_of_hold() {
+    let it = Fixture::new(3).await;
+    let setup = r#"
+        SELECT outbox_enqueue('refund', 'refund-1', 'Paid', '{}'), outbox_enqueue('mail', 'mail-1', 'Sent', '{}');
+        INSERT INTO outbox_destination (kind, name, reported_by, routes, labels, routes_until)
+        VALUES ('dispatcher', 'd', 'd', '{}', '{"": "shop.fifo", "mail": "mail.fifo"}', now() + interval '1 h');
+        INSERT INTO outbox_hold (kind, name, reason, held_by)
+        VALUES ('aggregate', 'order-1', 'x', 'ann'), ('aggregate_type', 'order', 'x', 'ann'),
+               ('aggregate_type', 'unused', 'x', 'ann'), ('queue', 'shop.fifo', 'x', 'ann')"#;
+    sql(&it.store, setup).await;
+
+    assert_eq!(it.client.get("/holds").await.column(1), ["2", "6", "0", "7"]);
 }

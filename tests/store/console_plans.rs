@@ -48,6 +48,7 @@ const OLDEST: &str = include_str!("../../src/inspect/sql/oldest_waiting.sql");
 const CANDIDATES: &str = include_str!("../../src/inspect/sql/blocked_candidates.sql");
 const SCHEDULED: &str = include_str!("../../src/inspect/sql/blocked_scheduled.sql");
 const LIST: &str = include_str!("../../src/inspect/sql/list.sql");
+const TYPES: &str = include_str!("../../src/inspect/sql/unfinished_types.sql");
 const RECORD: &str = include_str!("../../src/inspect/sql/sample_record.sql");
 
 /// A session's first insert also loads constraints and triggers.
@@ -66,6 +67,7 @@ const CASES: &[(&str, &str, u64)] = &[
     (HOLDS, "('', '', 51, 1000)", 1_200),
     (HOLDS, "('', '', 100, 0)", 110),
     (HOLDS, "('aggregate', 'order-9', 1, 0)", 5),
+    (TYPES, "(500)", 510),
     (UNORDERED, "('key', 20)", 50),
     (UNORDERED, "('rare', 20)", 10),
     (UNORDERED, "('hot', 20)", 5),
@@ -125,7 +127,7 @@ async fn excesses(connection: &mut PgConnection, situation: &str) -> Vec<String>
     let mut excesses = Vec::new();
     for (index, &(sql, arguments, limit)) in CASES.iter().enumerate() {
         // The store runs these without bitmap scans.
-        let settings = if [AUDIT, OLDEST, RECORD, CANDIDATES, SCHEDULED, LIST].contains(&sql) {
+        let settings = if [AUDIT, OLDEST, RECORD, CANDIDATES, SCHEDULED, LIST, TYPES].contains(&sql) {
             "SET LOCAL enable_bitmapscan = off"
         } else {
             ""

@@ -20,6 +20,7 @@ use crate::console::ui::form::{buttons, input, reason};
 use crate::console::ui::layout::{Page, Tone, empty, notice, table, tabs};
 use crate::console::ui::link::{self, aggregate_href, href, pager};
 use crate::console::ui::text::{name, number, prose, quote, time};
+use crate::inspect::held::{HeldCount, Undelivered};
 use crate::model::target::HoldKind;
 use crate::operator;
 use crate::operator::hold::{Hold, HoldError};
@@ -175,13 +176,16 @@ async fn list(live: &Live, first: &Address) -> Result<Markup, Failure> {
     let start = first.kind().map(|kind| (kind, first.name.as_str()));
     let mut holds = operator::holds_from(&live.store, start, PAGE_SIZE + 1, MAX_WAITING).await?;
     let next = (holds.len() > PAGE_SIZE as usize).then(|| holds.pop()).flatten();
+    let has_wide_hold = holds.iter().any(|hold| hold.kind != HoldKind::Aggregate);
+    let undelivered = if has_wide_hold { Some(Undelivered::read(&live.store).await?) } else { None };
+
     let rows = holds.iter().map(|hold| {
         vec![
             html! {
                 @if hold.kind == HoldKind::Aggregate { (link::aggregate(&live.name, &hold.name)) } @else { (name(&hold.name)) }
                 p.detail { (hold.kind) }
             },
-            html! { @match hold.waiting { Some(MAX_WAITING) => { (number(MAX_WAITING)) "+" }, Some(count) => (number(count)), None => "–" } },
+            waiting(hold, undelivered.as_ref()),
             html! { (name(&hold.held_by)) p.detail { (time(hold.held_at)) } },
             html! {
                 (quote(&hold.reason))
@@ -194,6 +198,15 @@ async fn list(live: &Live, first: &Address) -> Result<Markup, Failure> {
         @if holds.is_empty() { (empty("Nothing is held.")) } @else { (table(&["Held", "Waiting", "By", "Reason"], rows)) }
         (pager(start.map(|_| href("/holds", &[("outbox", &live.name)])), next, "Next page"))
     })
+}
+
+fn waiting(hold: &Hold, undelivered: Option<&Undelivered>) -> Markup {
+    let count = match hold.kind {
+        HoldKind::Aggregate => hold.waiting.map(|messages| HeldCount { messages, is_capped: messages >= MAX_WAITING }),
+        HoldKind::AggregateType => undelivered.map(|it| it.of_type(&hold.name)),
+        HoldKind::Queue => undelivered.and_then(|it| it.of_destination(&hold.name)),
+    };
+    html! { @if let Some(count) = count { (number(count.messages)) @if count.is_capped { "+" } } @else { "–" } }
 }
 
 pub(crate) async fn hold(
