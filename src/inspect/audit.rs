@@ -45,7 +45,7 @@ pub struct AuditFilter<'a> {
     pub before: Option<i64>,
     /// About this message.
     pub message: Option<MessageId>,
-    /// About this aggregate and its messages.
+    /// About this aggregate and its messages, or a resend or a repair that included one of them.
     pub aggregate: Option<&'a str>,
 }
 

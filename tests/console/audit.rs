@@ -60,3 +60,19 @@ async fn a_pasted_aggregate_id_finds_its_entries() {
     assert_eq!(exported(&it, "/audit.csv?aggregate=order-0+").await, [2]);
     it.client.get("/audit?aggregate=%22order-0%22").await.is(200).lacks("No entries");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_is_found_by_an_aggregate_that_its_entry_has_no_room_for() {
+    let it = Fixture::new(0).await;
+    let sent = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, done_at)
+                SELECT 'order', 'order-' || n, 'Paid', '{}', 'done', now() FROM generate_series(1000, 2000) AS n";
+    sql(&it.store, sent).await;
+    let form = it.form("/messages?since=1h", "/resend").await.with("purpose", "again");
+    let (_, confirmation) = it.client.plan(&form).await;
+    it.client.post(&confirmation.with("count", "1001")).await.is(303);
+
+    let page = it.client.until("/audit?aggregate=order-2000", "resend 1").await;
+
+    assert_eq!(page.rows().len(), 1);
+    it.client.get("/audit.csv").await.has("order-1999").lacks("order-2000");
+}

@@ -175,6 +175,18 @@ async fn the_repair_stores_the_lost_message_before_its_successor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_audit_log_of_an_aggregate_has_its_repair_also_after_a_purge() {
+    let (it, _inbox, _file) = waiting().await;
+    it.client.complete(&repair_form(&it).await, 1).await.has("1 message stored");
+
+    sql(&it.store, "DELETE FROM outbox_resend_item").await;
+
+    let reasons = async |id| it.client.get(&format!("/audit?outbox=shop.public&aggregate={id}")).await.column(4);
+    assert_eq!(reasons("order-1").await, ["the queue was purged"]);
+    assert_eq!(reasons("order-2").await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_repair_that_is_discarded_changes_nothing() {
     let (it, inbox, _file) = waiting().await;
     let before = (everything(&it.store).await, everything(&inbox).await);

@@ -319,9 +319,12 @@ fn consumers() -> Vec<Probe> {
         run("delete a removed consumer's debts", query_file!("src/registry/consumers/sql/orphans.sql", 0)),
         explain(
             "audit a backfill",
-            query_file!("src/repair/restore/sql/audit_backfill.sql", "", 0, "", "", None::<DateTime<Utc>>),
+            query_file!("src/repair/restore/sql/audit_backfill.sql", "", 0, "", "", None::<DateTime<Utc>>, NO_TEXTS),
         ),
-        explain("audit exclusions", query_file!("src/repair/restore/sql/audit_exclusions.sql", "", 0, "", "")),
+        explain(
+            "audit exclusions",
+            query_file!("src/repair/restore/sql/audit_exclusions.sql", "", 0, "", "", NO_TEXTS),
+        ),
         explain("rename a consumer", query_file!("src/registry/consumers/sql/rename.sql", "", "", "", "")),
     ];
     debts().into_iter().chain(own).collect()

@@ -25,6 +25,21 @@ FROM ((SELECT e.* FROM outbox_audit AS e
        ORDER BY e.aggregate_id DESC, e.id DESC
        LIMIT $2::bigint)
       UNION ALL
+      -- A resend or a repair has one entry for all its aggregates, which lists the first 1,000. The others are found by
+      -- the resend's items, until a purge deletes those.
+      (SELECT e.* FROM unnest(ARRAY['outbox', 'queue']) AS k (kind)
+       CROSS JOIN LATERAL (SELECT e.* FROM outbox_audit AS e WHERE e.kind = k.kind ORDER BY e.name, e.id OFFSET 0) AS e
+       WHERE $3::text IS NULL AND $4::text IS NOT NULL
+         AND e.action = 'resend' AND e.aggregate_id IS NULL AND e.id < $1::bigint
+         AND (e.after -> 'aggregates' ? $4::text OR EXISTS (
+             SELECT FROM outbox_resend_item AS i
+             WHERE i.resend_id = substring(e.name FROM '^resend ([0-9]{1,18})$')::bigint
+               AND i.result = ANY ('{pending, resent, purged, erased, unsendable}')
+               AND i.aggregate_id = $4::text AND i.aggregate_id <> ''
+             OFFSET 0))
+       ORDER BY e.id DESC
+       LIMIT $2::bigint)
+      UNION ALL
       (SELECT own.* FROM unnest(ARRAY['message', 'payload']) AS k (kind)
        CROSS JOIN LATERAL (
            SELECT e.* FROM outbox_audit AS e

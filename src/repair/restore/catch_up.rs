@@ -115,7 +115,8 @@ impl Backfill {
             lacking,
             by,
             reason,
-            watermark
+            watermark,
+            &self.comparison.incomplete.aggregates() as &[&str]
         );
         let audited = query.execute(self.link.producer.store.executor()).await;
         audited.map(drop).map_err(failed("audit the backfill")).map_err(at(&self.link.subject))

@@ -23,8 +23,15 @@ impl Backfill {
         }
 
         let (Mandate { by, reason, .. }, count) = (mandate, exclusions.len() as i64);
-        let audit =
-            sqlx::query_file!("src/repair/restore/sql/audit_exclusions.sql", self.destination, count, by, reason);
+        let aggregates: Vec<_> = exclusions.iter().map(|it| it.aggregate_id.clone()).collect();
+        let audit = sqlx::query_file!(
+            "src/repair/restore/sql/audit_exclusions.sql",
+            self.destination,
+            count,
+            by,
+            reason,
+            &aggregates
+        );
         audit
             .execute(link.producer.store.executor())
             .await

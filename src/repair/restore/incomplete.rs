@@ -19,6 +19,11 @@ impl Incomplete {
         }
     }
 
+    /// If there are too many, only some of them.
+    pub(super) fn aggregates(&self) -> Vec<&str> {
+        self.aggregates.iter().map(String::as_str).collect()
+    }
+
     /// `None` if there are too many.
     pub(super) fn histories(&self) -> Option<Histories> {
         (!self.has_overflowed()).then(|| Histories { aggregates: self.aggregates.clone(), ..Histories::default() })

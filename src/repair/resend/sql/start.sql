@@ -15,5 +15,9 @@ SELECT s.started_by, 'resend', 'outbox', 'resend ' || s.id,
        CASE WHEN jsonb_array_length($2::jsonb -> 'aggregates') = 1 THEN $2 #>> '{aggregates,0}' END,
        s.reason, '{}', jsonb_strip_nulls(jsonb_build_object(
            'purpose', CASE WHEN s.queue IS NULL THEN 'again' ELSE 'missing' END, 'selection', $2,
-           'selected', s.selected, 'queue_url', s.queue_url, 'source', s.source, 'holds', s.holds))
+           'selected', s.selected, 'queue_url', s.queue_url, 'source', s.source, 'holds', s.holds,
+           -- For inspect/sql/audit.sql, once the items are purged.
+           'aggregates', ARRAY(SELECT DISTINCT i.aggregate_id FROM outbox_resend_item AS i
+                               WHERE i.resend_id = s.id AND i.result = 'pending' AND i.aggregate_id <> ''
+                               ORDER BY i.aggregate_id LIMIT 1000)))
 FROM started AS s
