@@ -58,6 +58,6 @@ pub(super) fn optional(text: &str) -> Option<&str> {
 pub(super) fn reason(text: &str) -> Result<&str, Failure> {
     const MAX_CHARS: usize = 1_000;
     optional(text).filter(|text| text.chars().count() <= MAX_CHARS).ok_or_else(|| {
-        Failure::invalid(format!("The audit log needs a reason of 1 to {MAX_CHARS} characters. Go back and enter one."))
+        Failure::invalid(format!("The audit log needs a reason of 1 to {MAX_CHARS} characters. Enter one."))
     })
 }

@@ -3,6 +3,7 @@
 use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use maud::Markup;
 
 use crate::operator::OperatorError;
 use crate::operator::resolution::AnswerError;
@@ -20,11 +21,26 @@ pub(crate) struct Failure {
     pub(crate) status: StatusCode,
     /// The cause and the remedy. Backticks mark code.
     pub(crate) text: String,
+    pub(crate) form: Option<RejectedForm>,
+}
+
+/// A form with what the user has entered, so that a mistake is quick to correct.
+#[derive(Clone, Debug)]
+pub(crate) struct RejectedForm {
+    /// Says what the form is about.
+    pub(crate) title: String,
+    pub(crate) markup: Markup,
 }
 
 impl Failure {
     pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> Self {
-        Self { status, text: text.into() }
+        Self { status, text: text.into(), form: None }
+    }
+
+    /// Shows the form below the error, if other input can cure that.
+    pub(crate) fn with_form(self, title: &str, markup: Markup) -> Self {
+        let is_about_input = matches!(self.status, StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY);
+        Self { form: is_about_input.then(|| RejectedForm { title: title.to_owned(), markup }), ..self }
     }
 
     pub(crate) fn invalid(text: impl Into<String>) -> Self {

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use test_support::program::die;
 
-use crate::fixture::{Fixture, MESSAGE, actions, everything};
+use crate::fixture::{AGGREGATE, Fixture, MESSAGE, actions, everything};
 use crate::page::href;
 
 /// Also a valid aggregate id.
@@ -86,4 +86,45 @@ async fn a_wrong_address_is_the_error_of_the_client() {
     ] {
         assert_eq!(it.client.get(path).await.status, status, "{path}");
     }
+}
+
+#[tokio::test]
+async fn a_filter_with_a_mistake_stays_on_the_page() {
+    let it = Fixture::new(1).await;
+    for (path, field, error) in
+        [("/messages", "since", "Since:"), ("/messages", "until", "Until:"), ("/causes", "older_than", "Older than:")]
+    {
+        let page = it.client.get(&href(path, &[("event_type", "Paid"), (field, "soon")])).await;
+        let (_, fields) = page.is(400).has(error).form(path).contents();
+        assert_eq!([&fields["event_type"], &fields[field]], ["Paid", "soon"]);
+    }
+}
+
+#[tokio::test]
+async fn a_form_with_a_mistake_stays_on_the_page() {
+    let it = Fixture::new(1).await;
+    let hold = it.form(AGGREGATE, "/hold").await;
+    let unhold = it.client.submit(&hold).await.form("/unhold");
+    let resolve = it.form(MESSAGE, "/message/resolve").await;
+    let bulk = it.bulk("skip").await.with("rate", "7");
+    let resend = it.form(AGGREGATE, "/resend").await.with("purpose", "again").with("skip_copied", "true");
+    let replay = it.form("/messages?since=1h", "/resend").await.with("purpose", "again");
+    let typed = it.form("/holds", "/holds/place").await.with("name", "order");
+    let before = everything(&it.store).await;
+
+    for form in [&hold, &unhold, &resolve, &resolve.clone().with("action", "skip"), &bulk, &resend, &replay, &typed] {
+        it.client.assert_form_stays(&form.clone().because("  "), "needs a reason").await;
+    }
+    for (form, error) in [
+        (resolve.with("action", "supply-result").with("result", "{oops"), "result"),
+        (bulk.clone().with("rate", "fast"), "Messages per second:"),
+        (bulk.with("action", "replace"), "No header is named"),
+        (resend.with("since", "soon"), "Since:"),
+        (replay.clone().with("since", ""), "needs a start"),
+        (replay.with("until", "2h"), "ends before it starts"),
+    ] {
+        it.client.assert_form_stays(&form, error).await;
+    }
+
+    assert_eq!(everything(&it.store).await, before);
 }

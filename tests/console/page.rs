@@ -1,5 +1,7 @@
 //! A response, and the forms in it. The parser knows only the HTML that the console writes.
 
+use std::collections::BTreeMap;
+
 pub(crate) struct Page {
     pub(crate) status: u16,
     head: String,
@@ -115,6 +117,15 @@ impl Form {
         let value = self.fields.iter().find(|field| field.0 == name).unwrap().1.clone();
         assert!(value.contains(from), "{from:?} is not in {value:?}");
         self.with(name, &value.replace(from, to))
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        self.action.split('?').next().unwrap()
+    }
+
+    /// Its address, and its fields by name.
+    pub(crate) fn contents(&self) -> (String, BTreeMap<String, String>) {
+        (self.action.clone(), self.fields.iter().cloned().collect())
     }
 
     /// Browsers submit every line break as CRLF.

@@ -11,6 +11,7 @@ use crate::page::Form;
 use crate::process::{Client, Console, PROXY};
 
 const REPAIR: &str = "/repair?outbox=shop.billing";
+const STOP_WAITING: &str = "/aggregate/stop-waiting?outbox=shop.billing&id=order-1";
 const MISSING: &str = "for shop/1 (Placed)";
 
 /// The console never contacts this queue.
@@ -150,7 +151,7 @@ async fn without_the_file_a_wait_has_the_command_and_no_repair() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_producers_pages_say_who_gave_a_message_up() {
     let (it, _inbox, _file) = waiting().await;
-    let form = it.form("/aggregate/stop-waiting?outbox=shop.billing&id=order-1", "/stop-waiting").await;
+    let form = it.form(STOP_WAITING, "/stop-waiting").await;
 
     it.client.post(&form.because("a test order")).await.is(303);
 
@@ -198,9 +199,11 @@ async fn a_repair_that_is_discarded_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repair_needs_a_reason() {
+async fn a_repair_and_the_end_of_a_wait_need_a_reason() {
     let (it, _inbox, _file) = waiting().await;
-    it.client.post(&repair_form(&it).await.because(" ")).await.is(400).has("needs a reason");
+    for form in [repair_form(&it).await, it.form(STOP_WAITING, "/stop-waiting").await] {
+        it.client.assert_form_stays(&form.because(" "), "needs a reason").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -152,6 +152,13 @@ impl Client {
         self.get(self.post(form).await.location()).await
     }
 
+    /// Posts a form with a mistake. The response must have this error, and the form as it was filled in.
+    pub(crate) async fn assert_form_stays(&self, form: &Form, error: &str) {
+        let page = self.post(form).await;
+        assert!([400, 422].contains(&page.status), "{}: {}", page.status, page.text());
+        assert_eq!(page.has(error).form(form.path()).contents(), form.contents());
+    }
+
     /// Reloads the page until it has this text.
     pub(crate) async fn until(&self, path: &str, part: &str) -> Page {
         let mut watchdog = Watchdog::new(TIMEOUT);

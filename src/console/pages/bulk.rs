@@ -8,11 +8,12 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::actions;
-use super::filter::Filter;
+use super::filter::{Filter, Matches};
 use crate::config::input::values::Rate;
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
+use crate::console::connection::{Live, MAX_LOOKUP_TIMEOUT};
 use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
 use crate::console::jobs::Request;
@@ -20,7 +21,7 @@ use crate::console::jobs::bulk::{self, BulkSelection, Resolution};
 use crate::console::ui::form::{buttons, input, needs_operator, out_of_order, reason};
 use crate::console::ui::text::{counted, number, prose};
 use crate::display;
-use crate::inspect::blocked::Group;
+use crate::inspect::blocked::{self, Group};
 use crate::inspect::gate_kinds::KindCount;
 use crate::model::gate_kind::{GateKind, Guidance};
 use crate::operator::OverridableGate;
@@ -37,6 +38,18 @@ pub(crate) struct Form {
     copy: bool,
 }
 
+impl Form {
+    /// What the form has before the operator changes it.
+    pub(super) fn suggested(group: &Group<'_>) -> Self {
+        Self {
+            action: if group.kinds.needs_decision() { "" } else { "retry" }.to_owned(),
+            rate: "100".to_owned(),
+            include_blocked: includes_behind(group),
+            ..Self::default()
+        }
+    }
+}
+
 /// `behind` dead messages have the same cause, and are not heads yet.
 pub(super) fn heading(group: &Group<'_>, behind: usize) -> Markup {
     let heads = if group.first.is_head { group.aggregates() } else { 0 };
@@ -49,7 +62,7 @@ fn includes_behind(group: &Group<'_>) -> bool {
     group.kinds.has(GateKind::LateArrival) || !group.first.is_head
 }
 
-pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all: bool) -> Markup {
+pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all: bool, entered: &Form) -> Markup {
     let is_late = group.kinds.has(GateKind::LateArrival);
     if !allows_all && (is_late || !group.first.state.is_retryable()) {
         return needs_operator();
@@ -89,7 +102,7 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all
                 legend { "Action" }
                 @if can_resend && group.first.state.is_retryable() {
                     label.choice {
-                        input type="radio" name="action" value="retry" checked[!needs_decision] required;
+                        input type="radio" name="action" value="retry" checked[entered.action == "retry"] required;
                         @if is_late { span { strong { "Retry" } " them, and restore their order" } }
                         @else if needs_decision { span { strong { "Retry" } " them, if you have checked each" } }
                         @else if group.first.scheduled_for.is_some() { span { strong { "Send" } " now, before they are due" } }
@@ -99,26 +112,26 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all
                 }
                 @if can_resend && allows_all {
                     label.choice {
-                        input type="radio" name="action" value="replace";
+                        input type="radio" name="action" value="replace" checked[entered.action == "replace"];
                         span { strong { "Remove a header" } " and retry" }
                     }
                     (consequences(|guidance| guidance.replace))
-                    div.if-replace { (input("Header name", "header", "")) }
+                    div.if-replace { (input("Header name", "header", &entered.header)) }
                 }
                 @if allows_all {
                     label.choice {
-                        input type="radio" name="action" value="skip" required;
+                        input type="radio" name="action" value="skip" checked[entered.action == "skip"] required;
                         span { strong { "Skip" } ": never deliver them" }
                     }
                     (consequences(|guidance| guidance.skip))
                 }
             }
-            (reason(""))
-            (input("Maximum messages per second", "rate", "100"))
-            @if is_late { (out_of_order(false)) }
+            (reason(&entered.reason))
+            (input("Maximum messages per second", "rate", &entered.rate))
+            @if is_late { (out_of_order(entered.out_of_order)) }
             @if behind > 0 {
                 label.choice {
-                    input type="checkbox" name="include_blocked" value="true" checked[includes_behind(group)];
+                    input type="checkbox" name="include_blocked" value="true" checked[entered.include_blocked];
                     span { "Include " (counted(behind, "dead message")) " with this cause that are not heads yet" }
                 }
             }
@@ -135,7 +148,27 @@ pub(crate) async fn plan(
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
     let live = if form.action == "retry" { app.writable(&filter.outbox) } else { app.operable(&filter.outbox) }?;
+    match start(&app, Arc::clone(&live), user, &filter, &form).await {
+        Ok(response) => Ok(response),
+        Err(failure) => Err(match entered_form(&live, &filter, &form).await {
+            Some(markup) => failure.with_form(&format!("Cause {} in {}", filter.fingerprint, live.name), markup),
+            None => failure,
+        }),
+    }
+}
 
+/// The form as it was submitted, unless its cause is gone.
+async fn entered_form(live: &Live, filter: &Filter, entered: &Form) -> Option<Markup> {
+    let wanted = filter.gates().ok().filter(|wanted| wanted.fingerprint.is_some())?;
+    let reading = live.blocked(MAX_LOOKUP_TIMEOUT).await?;
+    let Matches { heads, behind } = Matches::of(reading.value.as_ref().ok()?, &wanted);
+
+    let groups = blocked::group(heads);
+    let group = groups.first()?;
+    Some(html! { (heading(group, behind)) (form(filter, group, behind, live.allows_all(), entered)) })
+}
+
+async fn start(app: &App, live: Arc<Live>, user: User, filter: &Filter, form: &Form) -> Result<Response, Failure> {
     if filter.fingerprint.trim().is_empty() {
         return Err(Failure::invalid("A bulk action needs a cause. Choose one under Causes."));
     }
@@ -145,9 +178,9 @@ pub(crate) async fn plan(
     let (verb, resolution, header) = match (form.action.as_str(), form.header.as_str()) {
         ("retry", _) => ("Retry", Resolution::Retry, ""),
         ("skip", _) => ("Skip", Resolution::Skip, ""),
-        ("replace", "") => return Err(Failure::invalid("No header is named. Go back and enter the one to remove.")),
+        ("replace", "") => return Err(Failure::invalid("No header is named. Enter the one to remove.")),
         ("replace", header) => ("Replace", Resolution::RemoveHeader(header.to_owned()), header),
-        _ => return Err(Failure::invalid("No action is chosen. Go back and choose one.")),
+        _ => return Err(Failure::invalid("No action is chosen. Choose one.")),
     };
 
     let command = Command::new(&live, &form.action).option("cause", &filter.fingerprint);

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use maud::{Markup, html};
 
 use super::bulk;
-use super::filter::Filter;
+use super::filter::{Filter, Matches};
 use crate::console::app::App;
 use crate::console::connection::{Connection, Live, MAX_BLOCKED, MAX_WAITING, SHARED_PAGE_WAIT};
 use crate::console::extract::Params;
@@ -55,7 +55,7 @@ fn states(group: &Group<'_>) -> Markup {
 }
 
 pub(crate) async fn show(Extension(app): Extension<Arc<App>>, Params(filter): Params<Filter>) -> Result<Page, Failure> {
-    let wanted = filter.gates()?;
+    let wanted = filter.gates().map_err(|failure| failure.with_form("Causes", filter.form()))?;
     let connections = match filter.outbox.as_str() {
         "" => &app.connections[..],
         name if filter.fingerprint.is_empty() => std::slice::from_ref(app.connection(Some(name))?),
@@ -173,7 +173,7 @@ async fn one(app: &App, live: &Live, filter: &Filter, wanted: &GateFilter) -> Re
     let mut reading = live.blocked(OWN_PAGE_WAIT).await;
 
     // A link to a new cause must not find it resolved.
-    let has_none = |census: &Census| !census.heads.iter().chain(&census.dead_behind).any(|it| it.matches(wanted));
+    let has_none = |census: &Census| Matches::of(census, wanted).heads.is_empty();
     if reading.as_ref().is_some_and(|it| it.started.elapsed() > RECOUNT_AFTER && it.value.as_ref().is_ok_and(has_none))
     {
         live.changed();
@@ -184,11 +184,7 @@ async fn one(app: &App, live: &Live, filter: &Filter, wanted: &GateFilter) -> Re
     let census = reading.value.as_ref().map_err(Failure::unavailable)?;
 
     let now = live.now();
-    let heads: Vec<_> = census.heads.iter().filter(|head| head.matches(wanted)).collect();
-    let dead_behind: Vec<_> = census.dead_behind.iter().filter(|it| it.matches(wanted)).collect();
-    let behind = dead_behind.len();
-    // Late messages stand behind their successors, so their cause may have no head at all.
-    let (heads, noun) = if heads.is_empty() { (dead_behind, "dead message") } else { (heads, "blocked aggregate") };
+    let Matches { heads, behind } = Matches::of(census, wanted);
 
     let remaining = &heads[heads.partition_point(|head| Some(head.seen.id) <= filter.after)..];
     let listed = &remaining[..remaining.len().min(PAGE_SIZE)];
@@ -224,7 +220,7 @@ async fn one(app: &App, live: &Live, filter: &Filter, wanted: &GateFilter) -> Re
         @if let Some(group) = group(heads.iter().copied()).first() {
             h1.long { (title(group.first.cause.text())) }
             p.lead {
-                (states(group)) " " strong { (counted(group.aggregates(), noun)) } " · " (waiting(group))
+                (states(group)) " " strong { (counted(group.aggregates(), if group.first.is_head { "blocked aggregate" } else { "dead message" })) } " · " (waiting(group))
                 " waiting behind · the oldest has waited " (since(group.oldest.since, now)) (as_of(reading.started))
             }
             (truncation(&census.heads))
@@ -247,7 +243,7 @@ async fn one(app: &App, live: &Live, filter: &Filter, wanted: &GateFilter) -> Re
                 }
                 section.card.first {
                     (bulk::heading(group, behind))
-                    @if live.allows_actions() { (bulk::form(filter, group, behind, live.allows_all())) } @else { (not_offered(live)) }
+                    @if live.allows_actions() { (bulk::form(filter, group, behind, live.allows_all(), &bulk::Form::suggested(group))) } @else { (not_offered(live)) }
                 }
             }
         } @else {

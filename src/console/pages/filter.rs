@@ -8,6 +8,7 @@ use crate::console::extract::optional;
 use crate::console::failure::Failure;
 use crate::console::ui::form::input;
 use crate::console::ui::link::{self, href};
+use crate::inspect::blocked::{Blocked, Census};
 use crate::inspect::gates::GateFilter;
 
 /// A mistyped parameter is rejected, since ignoring it would widen a bulk action.
@@ -76,5 +77,21 @@ impl Filter {
                 }
             }
         }
+    }
+}
+
+/// What a filter selects of a census.
+pub(super) struct Matches<'a> {
+    /// Late messages stand behind their successors, so a cause may have no head at all. Then these are its dead messages.
+    pub(super) heads: Vec<&'a Blocked>,
+    /// How many dead messages match, and are not heads yet.
+    pub(super) behind: usize,
+}
+
+impl<'a> Matches<'a> {
+    pub(super) fn of(census: &'a Census, wanted: &GateFilter) -> Self {
+        let matching = |all: &'a [Blocked]| all.iter().filter(|it| it.matches(wanted)).collect::<Vec<_>>();
+        let (heads, dead_behind) = (matching(&census.heads), matching(&census.dead_behind));
+        Self { behind: dead_behind.len(), heads: if heads.is_empty() { dead_behind } else { heads } }
     }
 }

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
-use chrono::DateTime;
+use chrono::{DateTime, Utc};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -62,32 +61,30 @@ pub(crate) struct TypedHold {
 }
 
 impl TypedHold {
-    fn card(&self, live: &Live, problem: Option<&str>) -> Markup {
+    const TITLE: &str = "Hold a type or a destination";
+
+    fn render(&self, live: &Live) -> Markup {
         let is_destination = self.kind == "queue";
         html! {
-            section.card {
-                h2 { "Hold a type or a destination" }
-                @if let Some(problem) = problem { (notice(Tone::Bad, &html! { span { strong { "Not held. " } (prose(problem)) } })) }
-                form.stack method="post" action=(href("/holds/place", &[("outbox", &live.name)])) aria-label="Hold" {
-                    fieldset {
-                        legend { "What to hold" }
-                        label.choice {
-                            input type="radio" name="kind" value="aggregate-type" checked[!is_destination];
-                            span { "All aggregates of a type" }
-                        }
-                        label.choice {
-                            input type="radio" name="kind" value="queue" checked[is_destination];
-                            span { "All messages for a destination" }
-                        }
-                    }
-                    (input("Its name", "name", &self.name))
+            form.stack method="post" action=(href("/holds/place", &[("outbox", &live.name)])) aria-label="Hold" {
+                fieldset {
+                    legend { "What to hold" }
                     label.choice {
-                        input type="checkbox" name="in_advance" value="true" checked[self.in_advance];
-                        span { "It does not exist yet (" code { "--in-advance" } ")" }
+                        input type="radio" name="kind" value="aggregate-type" checked[!is_destination];
+                        span { "All aggregates of a type" }
                     }
-                    (reason(&self.reason))
-                    (buttons(&format!("Hold in {}", live.name), ""))
+                    label.choice {
+                        input type="radio" name="kind" value="queue" checked[is_destination];
+                        span { "All messages for a destination" }
+                    }
                 }
+                (input("Its name", "name", &self.name))
+                label.choice {
+                    input type="checkbox" name="in_advance" value="true" checked[self.in_advance];
+                    span { "It does not exist yet (" code { "--in-advance" } ")" }
+                }
+                (reason(&self.reason))
+                (buttons(&format!("Hold in {}", live.name), ""))
             }
         }
     }
@@ -146,14 +143,26 @@ pub(super) async fn find(live: &Live, kind: HoldKind, name: &str) -> Result<Opti
         .filter(|hold| hold.kind == kind && hold.name == name))
 }
 
+impl Form {
+    fn for_hold(&self, live: &Live, kind: HoldKind, name: &str) -> Markup {
+        self.render(&address("/hold", live, kind, name, ""), &format!("Hold in {}", live.name))
+    }
+
+    fn for_release(&self, live: &Live, kind: HoldKind, name: &str, held_at: DateTime<Utc>) -> Markup {
+        self.render(&address("/unhold", live, kind, name, &held_at.timestamp_micros().to_string()), "Release the hold")
+    }
+
+    fn render(&self, action: &str, label: &str) -> Markup {
+        html! { form.stack method="post" action=(action) { (reason(&self.reason)) (buttons(label, "")) } }
+    }
+}
+
 pub(super) fn hold_form(live: &Live, aggregate: &str) -> Markup {
-    let action = address("/hold", live, HoldKind::Aggregate, aggregate, "");
-    html! { form.stack method="post" action=(action) { (reason("")) (buttons(&format!("Hold in {}", live.name), "")) } }
+    Form::default().for_hold(live, HoldKind::Aggregate, aggregate)
 }
 
 pub(super) fn unhold_form(live: &Live, hold: &Hold) -> Markup {
-    let action = address("/unhold", live, hold.kind, &hold.name, &hold.held_at.timestamp_micros().to_string());
-    html! { form.stack method="post" action=(action) { (reason("")) (buttons("Release the hold", "")) } }
+    Form::default().for_release(live, hold.kind, &hold.name, hold.held_at)
 }
 
 pub(crate) async fn show(
@@ -167,7 +176,9 @@ pub(crate) async fn show(
         p.lead { "A hold pauses an aggregate, a type or a destination until an operator releases it." }
         (tabs("/holds", app.connections.iter().map(|it| it.name.as_str()), &connection.name))
         section.card { @match &listed { Ok(listed) => (listed), Err(failure) => (notice(Tone::Bad, &prose(&failure.text))) } }
-        @if let Some(live) = connection.live().ok().filter(|live| live.allows_actions()) { (TypedHold::default().card(&live, None)) }
+        @if let Some(live) = connection.live().ok().filter(|live| live.allows_actions()) {
+            section.card { h2 { (TypedHold::TITLE) } (TypedHold::default().render(&live)) }
+        }
     };
     Ok((listed.err().map_or_default(|failure| failure.status), Page::new("/holds", "Holds", body)).into_response())
 }
@@ -219,10 +230,13 @@ pub(crate) async fn hold(
     if form.copy {
         return Ok(address.command(&live, "hold", true, &form.reason).into_response());
     }
+
+    let title = format!("Hold {}", address.name);
+    let rejected = |failure: Failure| failure.with_form(&title, form.for_hold(&live, kind, &address.name));
+    let reason = extract::reason(&form.reason).map_err(rejected)?;
+
     // The name comes from a page and not from a keyboard, so there is no typo to catch.
-    HoldTarget::new(kind, &address.name)?
-        .hold_in_advance(&live.store, &user.name, extract::reason(&form.reason)?)
-        .await?;
+    HoldTarget::new(kind, &address.name)?.hold_in_advance(&live.store, &user.name, reason).await?;
     Ok(address.after_action(&live))
 }
 
@@ -238,15 +252,9 @@ pub(crate) async fn place(
         return Ok(address.command(&live, "hold", form.in_advance, &form.reason).into_response());
     }
 
-    match form.place(&live, kind, &user.name).await {
-        Ok(()) => Ok(address.after_action(&live)),
-        // The form stays, so that a typo is quick to correct.
-        Err(Failure { status: status @ StatusCode::UNPROCESSABLE_ENTITY, text }) => {
-            let body = html! { h1 { "Holds" } (form.card(&live, Some(&text))) };
-            Ok((status, Page::new("/holds", "Holds", body)).into_response())
-        }
-        Err(failure) => Err(failure),
-    }
+    let placed = form.place(&live, kind, &user.name).await;
+    placed.map_err(|failure| failure.with_form(TypedHold::TITLE, form.render(&live)))?;
+    Ok(address.after_action(&live))
 }
 
 pub(crate) async fn unhold(
@@ -261,8 +269,13 @@ pub(crate) async fn unhold(
     }
     let stale = || Failure::conflict("This hold was released or replaced since the page was loaded. Reload it.");
     let held_at = address.since.and_then(DateTime::from_timestamp_micros).ok_or_else(stale)?;
+
+    let title = format!("Release {} in {}", address.name, live.name);
+    let rejected = |failure: Failure| failure.with_form(&title, form.for_release(&live, kind, &address.name, held_at));
+    let reason = extract::reason(&form.reason).map_err(rejected)?;
+
     let target = HoldTarget::new(kind, &address.name)?.expecting(held_at);
-    match target.unhold(&live.store, &user.name, Some(extract::reason(&form.reason)?)).await {
+    match target.unhold(&live.store, &user.name, Some(reason)).await {
         Err(OperatorError::Hold(HoldError::NotHeld { .. })) => return Err(stale()),
         released => released?,
     };

@@ -72,6 +72,26 @@ impl Address {
         Some(&self.after).filter(|text| !text.is_empty()).map(|text| parse(text).ok_or_else(invalid)).transpose()
     }
 
+    fn filter(&self, live: &Live, shelf: Shelf) -> Result<Filter<'_>, Failure> {
+        let bound = |label: &str, text: &str| {
+            let moment = optional(text).map(moment).transpose();
+            let moment = moment.map_err(|cause| Failure::invalid(format!("{label}: {cause}.")))?;
+            Ok::<_, Failure>(moment.map(|moment| moment.resolve(live.now()).max(DateTime::UNIX_EPOCH)))
+        };
+        let (since, until) = (bound("Since", &self.since)?, bound("Until", &self.until)?);
+        if since.zip(until).is_some_and(|(since, until)| since >= until) {
+            return Err(Failure::invalid("The period ends before it starts. Swap Since and Until."));
+        }
+
+        Ok(Filter {
+            shelf,
+            aggregate_type: optional(&self.aggregate_type),
+            event_type: optional(&self.event_type),
+            since,
+            until,
+        })
+    }
+
     fn form(&self, live: &Live, chosen: Shelf) -> Markup {
         html! {
             form.filters action=(link::to("/messages")) aria-label="Filters" {
@@ -101,21 +121,9 @@ pub(crate) async fn show(
     let (shelf, _, _, time_heading) =
         shelf.ok_or_else(|| Failure::invalid("There is no such state. Choose one under Messages."))?;
 
-    let bound = |label: &str, text: &str| {
-        let moment = optional(text).map(moment).transpose();
-        let moment = moment.map_err(|cause| Failure::invalid(format!("{label}: {cause}.")))?;
-        Ok::<_, Failure>(moment.map(|moment| moment.resolve(live.now()).max(DateTime::UNIX_EPOCH)))
-    };
-    let filter = Filter {
-        shelf,
-        aggregate_type: optional(&address.aggregate_type),
-        event_type: optional(&address.event_type),
-        since: bound("Since", &address.since)?,
-        until: bound("Until", &address.until)?,
-    };
-    if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
-        return Err(Failure::invalid("The period ends before it starts. Go back and swap Since and Until."));
-    }
+    let rejected =
+        |failure: Failure| failure.with_form(&format!("Messages in {}", live.name), address.form(&live, shelf));
+    let filter = address.filter(&live, shelf).map_err(rejected)?;
 
     let Listed { messages, searched, next } = list::list(&live.store, &filter, address.position()?, PAGE_SIZE).await?;
     let ids: Vec<_> = messages.iter().map(|(row, _)| row.id).collect();

@@ -38,6 +38,13 @@ pub(crate) struct Form {
     copy: bool,
 }
 
+impl Form {
+    fn render(&self, live: &Live) -> Markup {
+        let action = href("/repair/plan", &[("outbox", &live.name)]);
+        html! { form.stack method="post" action=(action) { (reason(&self.reason)) (buttons("Review", "primary")) } }
+    }
+}
+
 /// A button for each inbox of this outbox that the console can repair.
 pub(super) fn buttons_for_readers(app: &App, outbox: &Live) -> Vec<Markup> {
     let readers = outbox.declared.iter().flat_map(|declared| declared.readers.keys());
@@ -72,7 +79,7 @@ pub(crate) async fn show(
         section.card {
             @if let Err(refusal) = app.check_repair(&live) { (empty(&refusal.text)) } @else {
                 p.muted { "Nothing is changed until you have confirmed the plan." }
-                form.stack method="post" action=(href("/repair/plan", &[("outbox", &live.name)])) { (reason("")) (buttons("Review", "primary")) }
+                (Form::default().render(&live))
             }
         }
     };
@@ -94,13 +101,16 @@ pub(crate) async fn plan(
         return Ok(command.into_response());
     }
 
+    let rejected = |failure: Failure| failure.with_form(&format!("Repair {outbox}"), form.render(&live));
+    let reason = extract::reason(&form.reason).map_err(rejected)?;
+
     let request = Request {
         live,
         verb: "Repair",
         subject: "lost messages".to_owned(),
         href: link::to("/"),
         by: user.name,
-        reason: extract::reason(&form.reason)?.to_owned(),
+        reason: reason.to_owned(),
         rate: Rate::parse(RATE).map_err(Failure::invalid)?,
         command,
     };

@@ -72,7 +72,7 @@ pub(super) fn form(app: &App, live: &Live, aggregate: Option<&str>, prefill: &Fo
                     }
                 }
                 label.choice {
-                    input type="radio" name="purpose" value="again" required;
+                    input type="radio" name="purpose" value="again" required checked[prefill.purpose == "again"];
                     span {
                         strong { "Process again" } ". "
                         @if live.is_inbox { "This inbox's handler" } @else { "Every consumer" }
@@ -88,16 +88,16 @@ pub(super) fn form(app: &App, live: &Live, aggregate: Option<&str>, prefill: &Fo
             }
             @if aggregate.is_none() { (input("Only this aggregate type (optional)", "aggregate_type", &prefill.aggregate_type)) }
             (input("Only this event type (optional)", "event_type", &prefill.event_type))
-            @if aggregate.is_some() { (input("Only since, such as 2h (optional)", "since", "")) } @else {
+            @if aggregate.is_some() { (input("Only since, such as 2h (optional)", "since", &prefill.since)) } @else {
                 (input("From, such as 2h or 2027-01-31T08:00Z", "since", &prefill.since))
                 (input("To (optional)", "until", &prefill.until))
                 p.detail { "Processing again selects by the time a message was " @if live.is_inbox { "applied" } @else { "sent" } "." }
             }
             label.choice {
-                input type="checkbox" name="skip_copied" value="true";
+                input type="checkbox" name="skip_copied" value="true" checked[prefill.skip_copied];
                 span { "Leave out messages that were already processed again" }
             }
-            (reason(""))
+            (reason(&prefill.reason))
             (buttons("Review", "primary"))
         }
     }
@@ -107,11 +107,19 @@ pub(crate) async fn plan(
     Extension(app): Extension<Arc<App>>,
     Extension(user): Extension<User>,
     Params(Address { outbox, id }): Params<Address>,
-    Fields(form): Fields<Form>,
+    Fields(entered): Fields<Form>,
 ) -> Result<Response, Failure> {
     let live = app.operable(&outbox)?;
+    let aggregate = id.as_deref();
 
-    let no_purpose = || Failure::invalid("No purpose is chosen. Go back and choose one.");
+    start(&app, Arc::clone(&live), user, aggregate, &entered).await.map_err(|failure| {
+        let title = format!("Resend {} in {outbox}", aggregate.unwrap_or("a period"));
+        failure.with_form(&title, form(&app, &live, aggregate, &entered))
+    })
+}
+
+async fn start(app: &App, live: Arc<Live>, user: User, id: Option<&str>, form: &Form) -> Result<Response, Failure> {
+    let no_purpose = || Failure::invalid("No purpose is chosen. Choose one.");
     let (verb, command, feed) = match form.purpose.strip_prefix("missing:") {
         Some(inbox) => {
             let feed = app.connection(Some(inbox))?.feed.clone().filter(|_| !live.is_inbox).ok_or_else(no_purpose)?;
@@ -128,24 +136,29 @@ pub(crate) async fn plan(
     let [aggregate_type, event_type, since, until] =
         [&form.aggregate_type, &form.event_type, &form.since, &form.until].map(|text| optional(text));
     if id.is_none() && since.is_none() {
-        return Err(Failure::invalid("A period needs a start. Go back and enter one."));
+        return Err(Failure::invalid("A period needs a start. Enter one."));
     }
 
     let time = |label: &str, text: Option<&str>| {
         text.map(moment).transpose().map_err(|cause| Failure::invalid(format!("{label}: {cause}.")))
     };
+    let (start, end) = (time("Since", since)?, time("Until", until)?);
+    if start.zip(end).is_some_and(|(start, end)| start.resolve(live.now()) >= end.resolve(live.now())) {
+        return Err(Failure::invalid("The period ends before it starts. Swap its two times."));
+    }
+
     let selection = Selection {
-        aggregates: id.iter().cloned().collect(),
+        aggregates: id.into_iter().map(str::to_owned).collect(),
         aggregate_types: aggregate_type.into_iter().map(str::to_owned).collect(),
         event_types: event_type.into_iter().map(str::to_owned).collect(),
-        since: time("Since", since)?,
-        until: time("Until", until)?,
+        since: start,
+        until: end,
         by_creation: false,
         skip_copied: form.skip_copied && feed.is_none(),
     };
 
     let command = command
-        .option("aggregate", id.as_deref().unwrap_or_default())
+        .option("aggregate", id.unwrap_or_default())
         .option("aggregate-type", aggregate_type.unwrap_or_default())
         .option("event-type", event_type.unwrap_or_default())
         .option("since", since.unwrap_or_default())
@@ -158,14 +171,15 @@ pub(crate) async fn plan(
     }
 
     let request = Request {
-        live,
         verb,
-        href: id.as_ref().map_or_else(|| href("/messages", &[("outbox", &outbox)]), |id| aggregate_href(&outbox, id)),
-        subject: id.unwrap_or_else(|| format!("from {} to {}", since.unwrap_or_default(), until.unwrap_or("now"))),
+        href: id.map_or_else(|| href("/messages", &[("outbox", &live.name)]), |id| aggregate_href(&live.name, id)),
+        subject: id
+            .map_or_else(|| format!("from {} to {}", since.unwrap_or_default(), until.unwrap_or("now")), str::to_owned),
         by: user.name,
         reason: extract::reason(&form.reason)?.to_owned(),
         rate: Rate::parse(RATE).map_err(Failure::invalid)?,
         command,
+        live,
     };
     let job = app.jobs.start(request, |job| resend::run(job, selection, feed))?;
     Ok(actions::open(&job).await.into_response())

@@ -37,6 +37,8 @@ const RESULT_WAIT: Duration = Duration::from_secs(2);
 /// The action of a retry that overrides the kind of gate which its form names.
 const OVERRIDE: &str = "override";
 
+const NO_ACTION: &str = "The form names no action. Reload the message.";
+
 /// The failure that a page showed. It is part of each form's address.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -126,6 +128,69 @@ pub(crate) struct Form {
     copy: bool,
 }
 
+impl Form {
+    fn render(&self, seen: &Seen, label: &str, class: &str) -> Markup {
+        html! {
+            form.stack method="post" action=(seen.href("/message/resolve")) aria-label=(label) {
+                input type="hidden" name="action" value=(self.action);
+                @if self.action == "supply-result" {
+                    label.wide {
+                        span { "The call's return value, as JSON" }
+                        textarea name="result" rows="4" spellcheck="false" required { (self.result) }
+                    }
+                }
+                @if self.action == OVERRIDE { input type="hidden" name="kind" value=(self.kind); }
+                (reason(&self.reason))
+                (buttons(label, class))
+            }
+        }
+    }
+
+    /// Adds this form to an error in one of its fields.
+    fn rejected(&self, seen: &Seen, failure: Failure) -> Failure {
+        let (label, class) = match self.action.as_str() {
+            "retry" => ("Retry", "primary"),
+            "skip" => ("Skip", "danger"),
+            "again" => ("Apply again", "danger"),
+            "supply-result" => ("Record the result", "danger"),
+            "not-executed" => ("Call again", "danger"),
+            OVERRIDE => ("Retry anyway", "danger"),
+            "reorder" => ("Review", "primary"),
+            "out-of-order" => ("Review", "danger"),
+            _ => return failure,
+        };
+        failure.with_form(&format!("Message {} in {}", seen.id, seen.outbox), self.render(seen, label, class))
+    }
+
+    fn action<'a>(&'a self, by: &'a str) -> Result<Action<'a>, Failure> {
+        let reason = extract::reason(&self.reason)?;
+        let retry = Action::retry(by, Some(reason));
+        Ok(match self.action.as_str() {
+            "retry" => retry,
+            "skip" => Action::skip(by, reason),
+            "again" => retry.applying_again(),
+            "supply-result" => retry.deciding(CallDecision::SupplyResult(&self.result))?,
+            "not-executed" => retry.deciding(CallDecision::NotExecuted)?,
+            OVERRIDE => retry.overriding(OverridableGate::parse(&self.kind).map_err(Failure::invalid)?),
+            _ => return Err(Failure::invalid(NO_ACTION)),
+        })
+    }
+
+    fn command(&self, live: &Live, id: MessageId) -> Result<Command, Failure> {
+        let retry = Command::for_message(live, "retry", id);
+        let command = match self.action.as_str() {
+            "retry" | "reorder" => retry,
+            "skip" => Command::for_message(live, "skip", id),
+            "again" => retry.flag("apply-again", true),
+            "supply-result" => retry.option("result-file", "result.json"),
+            flag @ ("not-executed" | "out-of-order") => retry.flag(flag, true),
+            OVERRIDE => retry.option("override", &self.kind),
+            _ => return Err(Failure::invalid(NO_ACTION)),
+        };
+        Ok(command.reason(&self.reason))
+    }
+}
+
 /// Two forms, so that the Enter key can never skip a message that was meant to be retried.
 pub(super) fn forms(
     seen: &Seen,
@@ -138,19 +203,8 @@ pub(super) fn forms(
         if action != "retry" && !allows_all {
             return needs_operator();
         }
-        html! {
-            form.stack method="post" action=(seen.href("/message/resolve")) aria-label=(label) {
-                input type="hidden" name="action" value=(action);
-                @if action == "supply-result" {
-                    label.wide { span { "The call's return value, as JSON" } textarea name="result" rows="4" spellcheck="false" required {} }
-                }
-                @if let Some(kind) = blocked.and_then(|head| head.kind).filter(|_| action == OVERRIDE) {
-                    input type="hidden" name="kind" value=(kind.code());
-                }
-                (reason(""))
-                (buttons(label, class))
-            }
-        }
+        let kind = blocked.and_then(|head| head.kind).map_or("", GateKind::code);
+        Form { action: action.to_owned(), kind: kind.to_owned(), ..Form::default() }.render(seen, label, class)
     };
 
     match blocked.and_then(|head| Some((head.kind?, &head.seen.aggregate_id))) {
@@ -236,59 +290,21 @@ pub(crate) async fn submit(
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
     let live = if form.action == "retry" { app.writable(&seen.outbox) } else { app.operable(&seen.outbox) }?;
-    let action = match form.action.as_str() {
-        "reorder" => return retry_late(&app, live, user, &seen, &form, false).await,
-        "out-of-order" => return retry_late(&app, live, user, &seen, &form, true).await,
-        name @ ("retry" | "skip") if form.copy => {
-            return Ok(Command::for_message(&live, name, seen.id).reason(&form.reason).into_response());
-        }
-        "again" if form.copy => {
-            let command = Command::for_message(&live, "retry", seen.id).flag("apply-again", true);
-            return Ok(command.reason(&form.reason).into_response());
-        }
-        "supply-result" if form.copy => {
-            let command = Command::for_message(&live, "retry", seen.id).option("result-file", "result.json");
-            return Ok(command.reason(&form.reason).into_response());
-        }
-        "supply-result" => Action::retry(&user.name, Some(extract::reason(&form.reason)?))
-            .deciding(CallDecision::SupplyResult(&form.result))?,
-        "not-executed" if form.copy => {
-            let command = Command::for_message(&live, "retry", seen.id).flag("not-executed", true);
-            return Ok(command.reason(&form.reason).into_response());
-        }
-        OVERRIDE if form.copy => {
-            let command = Command::for_message(&live, "retry", seen.id).option("override", &form.kind);
-            return Ok(command.reason(&form.reason).into_response());
-        }
-        OVERRIDE => {
-            let gate = OverridableGate::parse(&form.kind).map_err(Failure::invalid)?;
-            Action::retry(&user.name, Some(extract::reason(&form.reason)?)).overriding(gate)
-        }
-        "not-executed" => {
-            Action::retry(&user.name, Some(extract::reason(&form.reason)?)).deciding(CallDecision::NotExecuted)?
-        }
-        "again" => Action::retry(&user.name, Some(extract::reason(&form.reason)?)).applying_again(),
-        "retry" => Action::retry(&user.name, Some(extract::reason(&form.reason)?)),
-        "skip" => Action::skip(&user.name, extract::reason(&form.reason)?),
-        _ => return Err(Failure::invalid("The form names no action. Reload the message.")),
-    };
+    if form.copy {
+        return Ok(form.command(&live, seen.id)?.into_response());
+    }
+    if ["reorder", "out-of-order"].contains(&form.action.as_str()) {
+        return retry_late(&app, live, user, &seen, &form).await;
+    }
+
+    let action = form.action(&user.name).map_err(|failure| form.rejected(&seen, failure))?;
     Ok(apply(&live, &seen, action).await?.into_response())
 }
 
 /// A late message can move any number of others, so its retry is a job, which is confirmed and outlives the request.
-async fn retry_late(
-    app: &App,
-    live: Arc<Live>,
-    user: User,
-    seen: &Seen,
-    form: &Form,
-    allows_out_of_order: bool,
-) -> Result<Response, Failure> {
-    let command = Command::for_message(&live, "retry", seen.id).flag("out-of-order", allows_out_of_order);
-    let command = command.reason(&form.reason);
-    if form.copy {
-        return Ok(command.into_response());
-    }
+async fn retry_late(app: &App, live: Arc<Live>, user: User, seen: &Seen, form: &Form) -> Result<Response, Failure> {
+    let reason = extract::reason(&form.reason).map_err(|failure| form.rejected(seen, failure))?;
+    let allows_out_of_order = form.action == "out-of-order";
 
     let kinds = inspect::gate_kinds(&live.store, &[seen.id]).await?;
     if !kinds.all(seen.id).contains(&GateKind::LateArrival) {
@@ -300,9 +316,9 @@ async fn retry_late(
         subject: format!("message {}", seen.id),
         href: message_href(&live.name, seen.id),
         by: user.name,
-        reason: extract::reason(&form.reason)?.to_owned(),
+        reason: reason.to_owned(),
         rate: Rate::parse("100/s").map_err(Failure::invalid)?,
-        command,
+        command: form.command(&live, seen.id)?,
         live,
     };
     let selection = BulkSelection::Message(seen.id);

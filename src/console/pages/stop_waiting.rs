@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use maud::html;
+use maud::{Markup, html};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
@@ -39,6 +39,18 @@ pub(crate) struct Form {
     copy: bool,
 }
 
+impl Form {
+    fn render(&self, Address { outbox, id }: &Address) -> Markup {
+        html! {
+            form.stack method="post" action=(href("/stop-waiting", &[("outbox", outbox), ("id", id)])) aria-label="Stop waiting" {
+                input type="hidden" name="seen" value=(self.seen);
+                (reason(&self.reason))
+                (buttons("Stop waiting", "danger"))
+            }
+        }
+    }
+}
+
 async fn wait_of(live: &Live, address: &Address) -> Result<Option<Awaited>, Failure> {
     Ok(awaited(&live.store, Some(std::slice::from_ref(&address.id))).await?.pop())
 }
@@ -63,13 +75,7 @@ pub(crate) async fn show(
                 ul.notes { @for missing in &wait.missing { li { (name(&missing.to_string())) } } }
                 p { (prose(GateKind::MissingPredecessor.guidance().check)) }
                 (notice(Tone::Bad, &html! { (EARLIER_LOSSES) ", so repair the inbox first. " (CONSEQUENCE) "." }))
-                @if live.allows_all() {
-                    form.stack method="post" action=(href("/stop-waiting", &[("outbox", &live.name), ("id", &address.id)])) aria-label="Stop waiting" {
-                        input type="hidden" name="seen" value=(digest(wait));
-                        (reason(""))
-                        (buttons("Stop waiting", "danger"))
-                    }
-                } @else { (not_offered(&live)) }
+                @if live.allows_all() { (Form { seen: digest(wait), ..Form::default() }.render(&address)) } @else { (not_offered(&live)) }
             } @else { (empty("This aggregate awaits no message.")) }
         }
     };
@@ -86,7 +92,8 @@ pub(crate) async fn submit(
     if form.copy {
         return Ok(Command::new(&live, "stop-waiting").reason(&form.reason).argument(&address.id).into_response());
     }
-    let reason = extract::reason(&form.reason)?;
+    let title = format!("Stop waiting: {} in {}", address.id, live.name);
+    let reason = extract::reason(&form.reason).map_err(|failure| failure.with_form(&title, form.render(&address)))?;
 
     let stale = || {
         Failure::conflict(

@@ -8,7 +8,7 @@ use maud::{DOCTYPE, Markup, html};
 use super::link::{self, href};
 use super::text::{name, prose};
 use crate::console::access::User;
-use crate::console::failure::Failure;
+use crate::console::failure::{Failure, RejectedForm};
 use crate::display::text::{one_line, shortened};
 
 const SECTIONS: [(&str, &str); 6] = [
@@ -42,6 +42,11 @@ impl Page {
     }
 
     pub(crate) fn of_failure(failure: &Failure) -> Self {
+        let error = notice(Tone::Bad, &prose(&failure.text));
+        if let Some(RejectedForm { title, markup }) = &failure.form {
+            return Self::new("", title, html! { h1.long { (name(title)) } (error) section.card { (markup) } });
+        }
+
         let title = match failure.status {
             StatusCode::NOT_FOUND => "Not found",
             StatusCode::CONFLICT => "Nothing was changed",
@@ -49,7 +54,7 @@ impl Page {
             status if status.is_server_error() => "Unavailable",
             _ => "Request rejected",
         };
-        Self::new("", title, html! { h1 { (title) } (notice(Tone::Bad, &prose(&failure.text))) })
+        Self::new("", title, html! { h1 { (title) } (error) })
     }
 
     /// `user` comes with their roles.
