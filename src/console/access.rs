@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, HeaderName, Method, StatusCode};
 use super::failure::Failure;
 
 mod proxy;
+pub(super) mod ticket;
 mod token;
 
 pub(crate) use proxy::Proxy;

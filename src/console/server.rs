@@ -120,16 +120,16 @@ async fn guard(
     mut request: Request,
     next: Next,
 ) -> Response {
+    let is_action = !is_read(request.method());
     let user = match authenticate(&viewers.policy, peer, &request) {
         Ok(user) => user,
-        Err(response) => return render(&viewers, *response, None),
+        Err(response) => return render(&viewers, *response, None, is_action),
     };
     let app = if user.is_operator { operators } else { viewers };
 
-    let is_action = !is_read(request.method());
     if is_action && !user.is_operator {
         let text = "Viewers cannot act or view payloads, so nothing was changed. Ask an operator.";
-        return render(&app, Failure::new(StatusCode::FORBIDDEN, text).into_response(), Some(&user));
+        return render(&app, Failure::new(StatusCode::FORBIDDEN, text).into_response(), Some(&user), is_action);
     }
 
     let mut parameters = url::form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
@@ -150,7 +150,7 @@ async fn guard(
         }
     }
 
-    render(&app, response, Some(&user))
+    render(&app, response, Some(&user), is_action)
 }
 
 /// The user, or else the response that ends the request.
@@ -173,10 +173,9 @@ fn authenticate(policy: &Policy, peer: SocketAddr, request: &Request) -> Result<
     }
 }
 
-fn render(app: &App, mut response: Response, user: Option<&User>) -> Response {
+fn render(app: &App, mut response: Response, user: Option<&User>, is_posted: bool) -> Response {
     let failure = response.extensions_mut().remove::<Failure>().map(|failure| Page::of_failure(&failure));
-    match failure.or_else(|| response.extensions_mut().remove::<Page>()) {
-        Some(page) => (response.status(), page.render(user.map(|user| (user, app.roles(user))))).into_response(),
-        None => response,
-    }
+    let Some(mut page) = failure.or_else(|| response.extensions_mut().remove::<Page>()) else { return response };
+    page.is_posted = is_posted;
+    (response.status(), page.render(user.map(|user| (user, app.roles(user))))).into_response()
 }

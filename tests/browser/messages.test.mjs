@@ -36,6 +36,23 @@ test('a payload is replaced only after its diff was shown', async (t) => {
   assert.deepEqual(await booked(pipeline), { 'order-42': [1, 2, 3, 4, 5] })
 })
 
+test('going back from a review or from a rejected edit leads to the editor', async (t) => {
+  const { page } = await open(t, blocked())
+  await openGate(page, 'order-42')
+  await submit(page, 'Show payload')
+  await edit(page, '"49,90"', '49,90')
+  await see(page, 'Not replaced')
+  await edit(page, '49,90', '4990')
+  await see(page, 'The new contents are valid')
+
+  await page.goBack()
+  await see(page, 'Payload and replacement')
+  await page.goBack()
+
+  await see(page, 'Validate and review')
+  assert.match(await page.locator('[name=payload]').inputValue(), /"total_cents": 49,90/)
+})
+
 test('a stale tab cannot resolve a newer failure', async (t) => {
   const { pipeline, page: stale, context } = await open(t, blocked())
   await openGate(stale, 'order-42')

@@ -96,7 +96,7 @@ async fn a_foreign_host_is_rejected() {
 async fn a_tunnel_may_change_the_port() {
     let it = Fixture::new(1).await;
     let tunnel = it.client.with("Host", "localhost:8080").with("Origin", "http://localhost:8080");
-    tunnel.post(&tunnel.get(MESSAGE).await.form("/message/payload")).await.is(200);
+    tunnel.submit(&tunnel.get(MESSAGE).await.form("/message/payload")).await.is(200);
 }
 
 #[tokio::test]

@@ -60,7 +60,7 @@ impl Fixture {
     }
 
     pub(crate) async fn payload(&self, message: &str) -> Page {
-        self.client.post(&self.client.get(message).await.form("/message/payload")).await
+        self.client.submit(&self.client.get(message).await.form("/message/payload")).await
     }
 
     pub(crate) async fn editor(&self, message: &str) -> Form {

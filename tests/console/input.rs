@@ -28,7 +28,7 @@ async fn markup_is_shown_as_text() {
     client.submit(&client.get(&aggregate).await.form("/hold").because(MARKUP)).await;
     let (action, _) =
         client.plan(&client.until(&cause, "1 blocked aggregate").await.form("/bulk").because(MARKUP)).await;
-    let payload = client.post(&client.get(MESSAGE).await.form("/message/payload")).await;
+    let payload = client.submit(&client.get(MESSAGE).await.form("/message/payload")).await;
     let editor = payload.form("/message/replace").because(MARKUP);
     let mut pages = vec![
         client.post(&editor.clone().with("payload", MARKUP)).await,

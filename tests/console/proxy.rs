@@ -88,3 +88,23 @@ async fn a_viewer_who_posts_changes_nothing() {
     it.client.get(&address).await.has("Unconfirmed");
     assert_eq!(everything(&it.store).await, before);
 }
+
+#[tokio::test]
+async fn the_address_of_a_payload_shows_it_only_to_the_operator_who_asked() {
+    let it = Fixture::behind_proxy(2).await;
+    let address = it.client.post(&it.client.get(MESSAGE).await.form("/message/payload")).await.location().to_owned();
+
+    for (name, group, address) in [
+        ("bob", "on-call", address.clone()),
+        ("alice", "support", address.clone()),
+        ("alice", "on-call", address.replace("id=1", "id=2")),
+        ("alice", "on-call", format!("{MESSAGE}&ticket=x")),
+    ] {
+        it.console.user(name, group).get(&address).await.is(200).lacks("Headers");
+    }
+    for _ in 0..2 {
+        it.client.get(&address).await.has("Headers");
+    }
+
+    assert_eq!(audited(&it.store).await, ["alice view 1"; 2]);
+}

@@ -54,7 +54,7 @@ async fn assert_operator_acts(logins: &Logins) {
     let (_console, client) = start(logins, "operator").await;
     client.until("/", "2 blocked aggregates").await;
     let held = client.submit(&client.get(AGGREGATE).await.form("/hold").because("x")).await;
-    let editor = client.post(&client.get(MESSAGE).await.form("/message/payload")).await.form("/message/replace");
+    let editor = client.submit(&client.get(MESSAGE).await.form("/message/payload")).await.form("/message/replace");
     let review = client.post(&editor.edit("payload", "Paid", "Refunded").because("x")).await;
     client.submit(&review.form("/message/replace")).await.is(200);
     client.submit(&held.form("/unhold").because("x")).await.is(200);

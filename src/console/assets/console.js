@@ -152,6 +152,11 @@ if (address.searchParams.has('done')) {
   history.replaceState(null, '', address)
 }
 
+// A browser can neither reload nor go back to the response to a form, so this page takes the address of the form's page.
+if ('posted' in document.body.dataset && URL.parse(document.referrer)?.origin === location.origin) {
+  history.replaceState(null, '', document.referrer)
+}
+
 localize(document)
 document.getElementById('zone')?.replaceChildren(`Times are in ${TIME.resolvedOptions().timeZone}.`)
 if (document.body.dataset.refresh) keepUpdated(Number(document.body.dataset.refresh))

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::resolve::{self, Outcome, Seen};
 use super::{audit, chain, replace, timeline};
-use crate::console::access::User;
+use crate::console::access::{User, ticket};
 use crate::console::app::App;
 use crate::console::command::Command;
 use crate::console::connection::Live;
@@ -18,7 +18,7 @@ use crate::console::failure::Failure;
 use crate::console::ui::form::{buttons, not_offered};
 use crate::console::ui::json::indented;
 use crate::console::ui::layout::{Page, Tone, empty, notice, table};
-use crate::console::ui::link::{self, cause_href, href};
+use crate::console::ui::link::{self, cause_href, href, message_href};
 use crate::console::ui::state::{dropped, is_wait, state_or_owed};
 use crate::console::ui::text::{name, number, quote, time};
 use crate::console::ui::waits::wait_notice;
@@ -45,6 +45,8 @@ pub(crate) struct Address {
     id: MessageId,
     /// Set by the redirect after an action.
     done: Option<Outcome>,
+    /// Set by the redirect after a request for the payload.
+    ticket: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -58,7 +60,8 @@ pub(crate) async fn show(
     Extension(user): Extension<User>,
     Params(address): Params<Address>,
 ) -> Result<Page, Failure> {
-    page(&app, &user, &address, false).await
+    let has_asked = address.ticket.as_ref().is_some_and(|it| ticket::is_valid(it, &user, &address.outbox, address.id));
+    page(&app, &user, &address, has_asked && app.operable(&address.outbox).is_ok()).await
 }
 
 pub(crate) async fn show_payload(
@@ -71,7 +74,8 @@ pub(crate) async fn show_payload(
     if form.copy {
         return Ok(Command::for_message(&live, "show", address.id).flag("payload", true).into_response());
     }
-    Ok(page(&app, &user, &address, true).await?.into_response())
+    let ticket = ticket::issue(&user, &live.name, address.id);
+    Ok(Redirect::to(&format!("{}&ticket={ticket}", message_href(&live.name, address.id))).into_response())
 }
 
 async fn page(app: &App, user: &User, address: &Address, with_contents: bool) -> Result<Page, Failure> {

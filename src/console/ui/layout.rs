@@ -29,11 +29,13 @@ pub(crate) struct Page {
     body: Markup,
     /// Seconds between updates of its `data-live` elements.
     refresh: Option<u32>,
+    /// Whether it is the response to a posted form, to which a browser cannot go back.
+    pub(crate) is_posted: bool,
 }
 
 impl Page {
     pub(crate) fn new(section: &'static str, title: &str, body: Markup) -> Self {
-        Self { title: shortened(&one_line(title), 80), section, body, refresh: None }
+        Self { title: shortened(&one_line(title), 80), section, body, refresh: None, is_posted: false }
     }
 
     /// A form must stay with the state that it was made for, so keep forms out of `data-live`.
@@ -76,7 +78,7 @@ impl Page {
                     link rel="stylesheet" href=(to("/console.css"));
                     script src=(to("/console.js")) defer {}
                 }
-                body data-refresh=[self.refresh] data-session-path=[session_path] {
+                body data-refresh=[self.refresh] data-session-path=[session_path] data-posted[self.is_posted] {
                     header.top {
                         a.skip href="#main" { "Skip to content" }
                         a.brand href=(to("/")) { img src=(to("/icon.svg")) alt="" width="22" height="22"; "outbox" }
