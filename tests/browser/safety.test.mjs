@@ -73,6 +73,23 @@ test('a double click acts once, and shows what it did', async (t) => {
   assert.deepEqual((await audited(pipeline, 'billing')).map(({ action }) => action), ['retry'])
 })
 
+test('a form whose request was cancelled can be submitted again at once', async (t) => {
+  const { pipeline, page, context } = await open(t, { country: 1 })
+  await openGate(page, 'order-1000')
+  const form = page.getByRole('form', { name: 'Retry' })
+  await form.getByLabel('Reason').fill('The rate was added')
+  const browser = await context.newCDPSession(page)
+  // The first request never reaches the console. The user presses the browser's Stop button.
+  await page.route(/\/resolve\?/, () => browser.send('Page.stopLoading'), { times: 1 })
+  const button = form.getByRole('button', { name: 'Retry', exact: true })
+  await Promise.all([page.waitForEvent('requestfailed'), button.click()])
+
+  await submit(page, 'Retry')
+
+  await see(page, 'It was retried')
+  assert.deepEqual((await audited(pipeline, 'billing')).map(({ action }) => action), ['retry'])
+})
+
 test('markup in ids, payloads, errors and reasons stays text', async (t) => {
   const id = `id${MARKUP}`
   // The handler quotes an unknown country in its error.

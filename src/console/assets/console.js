@@ -3,6 +3,7 @@
 
 const TIME = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium' })
 const FETCH_TIMEOUT_MS = 35_000
+const DOUBLE_CLICK_MS = 1_000
 
 /** @param {ParentNode} root */
 function localize(root) {
@@ -122,14 +123,18 @@ document.addEventListener('submit', async (event) => {
 })
 
 // A second click would replace the first one's result with its own, which is that nothing was changed.
+// Only the Navigation API reports a request that the user has cancelled, so without it only a double click is ignored.
+const ignoreForMs = window.navigation ? FETCH_TIMEOUT_MS : DOUBLE_CLICK_MS
 let submittedAt = -Infinity
 document.addEventListener('submit', (event) => {
   const isAction = event.target instanceof HTMLFormElement && event.target.getAttribute('method') === 'post'
   if (!isAction || event.defaultPrevented) return
-  if (event.timeStamp - submittedAt < FETCH_TIMEOUT_MS) event.preventDefault()
+  if (event.timeStamp - submittedAt < ignoreForMs) event.preventDefault()
   else submittedAt = event.timeStamp
 })
-addEventListener('pageshow', () => void (submittedAt = -Infinity))
+const allowSubmission = () => void (submittedAt = -Infinity)
+addEventListener('pageshow', allowSubmission)
+window.navigation?.addEventListener('navigateerror', allowSubmission)
 
 for (const button of document.querySelectorAll('button[data-copy]')) {
   button.removeAttribute('hidden')
