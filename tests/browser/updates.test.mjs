@@ -34,3 +34,20 @@ test('a banner says that the page is outdated for as long as updates fail', asyn
   await context.setOffline(false)
   await banner.waitFor({ state: 'hidden' })
 })
+
+test("an aggregate's page follows somebody else's hold, and otherwise keeps a typed reason", async (t) => {
+  const { pipeline, page } = await open(t, { messages: order('order-42', undefined, 1) })
+  await search(page, 'order-42')
+  const card = page.locator('#hold')
+  const reason = card.getByLabel('Reason').first()
+  await reason.fill('Not yet decided')
+  await pipeline.write(order('order-42', undefined, 1))
+  await page.locator('td[data-label=Written]').nth(1).waitFor()
+  assert.equal(await reason.inputValue(), 'Not yet decided')
+
+  const hold = "INSERT INTO outbox_hold (kind, name, reason, held_by) VALUES ('aggregate', 'order-42', 'A dispute', 'bob')"
+  await pipeline.shop.pool.query(hold)
+
+  await card.getByText('Held in shop by bob').waitFor()
+  assert.equal(await card.getByRole('button', { name: 'Hold in shop' }).count(), 0)
+})

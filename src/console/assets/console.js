@@ -41,6 +41,8 @@ function describe(error) {
  * @param {Element} fresh
  */
 function replace(region, fresh) {
+  // A region with forms keeps what the user has entered, for as long as the state that they were made for.
+  if (region.hasAttribute('data-state') && region.getAttribute('data-state') === fresh.getAttribute('data-state')) return
   const selection = getSelection()
   const isSelected = selection && !selection.isCollapsed && selection.containsNode(region, true)
   localize(fresh)

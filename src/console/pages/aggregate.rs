@@ -83,7 +83,7 @@ pub(crate) async fn show(
     let (stuck, others): (Vec<_>, Vec<_>) = records.inboxes.iter().partition(|it| is_flowing && it.head.is_some());
     let mut places = Vec::new();
     for place in stuck.iter().map(|it| &it.inbox).chain([&live]).chain(others.iter().map(|it| &it.inbox)) {
-        places.push(hold_section(place, &id, holds::find(place, HoldKind::Aggregate, &id).await?, places.is_empty()));
+        places.push((&**place, holds::find(place, HoldKind::Aggregate, &id).await?));
     }
 
     let lost_at = records.inboxes.iter().find(|it| it.has_loss()).map(|it| it.inbox.name.as_str());
@@ -125,7 +125,7 @@ pub(crate) async fn show(
             }
         }
         div.halves {
-            section.card { h2 { "Hold" } @for place in &places { (place) } }
+            (hold_card(&id, &places))
             @if live.allows_all() {
                 section.card #resend {
                     details open[lost_at.is_some()] {
@@ -140,12 +140,24 @@ pub(crate) async fn show(
     Ok(Page::new("", &id, body).refreshed(5))
 }
 
+/// The aggregate's hold, if any, in each outbox or inbox. It is updated when somebody places or releases one.
+fn hold_card(aggregate: &str, places: &[(&Live, Option<Hold>)]) -> Markup {
+    let held: BTreeMap<_, _> =
+        places.iter().filter_map(|(live, it)| Some((&live.name, it.as_ref()?.held_at))).collect();
+    html! {
+        section.card #hold data-live data-state=(format!("{held:?}")) {
+            h2 { "Hold" }
+            @for (index, (live, hold)) in places.iter().enumerate() { (hold_section(live, aggregate, hold.as_ref(), index == 0)) }
+        }
+    }
+}
+
 /// The aggregate's hold in one outbox or inbox, or the form that places it.
-fn hold_section(live: &Live, aggregate: &str, hold: Option<Hold>, is_first: bool) -> Markup {
+fn hold_section(live: &Live, aggregate: &str, hold: Option<&Hold>, is_first: bool) -> Markup {
     if let Some(hold) = hold {
         return html! {
             p { "Held in " (live.name) " by " (name(&hold.held_by)) " since " (time(hold.held_at)) ": " (quote(&hold.reason)) }
-            @if live.allows_actions() { (holds::unhold_form(live, &hold)) }
+            @if live.allows_actions() { (holds::unhold_form(live, hold)) }
         };
     }
     let body = html! {

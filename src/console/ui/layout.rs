@@ -38,7 +38,8 @@ impl Page {
         Self { title: shortened(&one_line(title), 80), section, body, refresh: None, is_posted: false }
     }
 
-    /// A form must stay with the state that it was made for, so keep forms out of `data-live`.
+    /// An update would empty a form. So a `data-live` element with one needs `data-state`, and is replaced only when
+    /// that changes.
     pub(crate) fn refreshed(self, seconds: u32) -> Self {
         Self { refresh: Some(seconds), ..self }
     }
