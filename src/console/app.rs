@@ -52,11 +52,16 @@ impl App {
         if live.access.exceeds_responder { Ok(live) } else { Err(Failure::new(StatusCode::FORBIDDEN, NEEDS_OPERATOR)) }
     }
 
+    /// The reachable outboxes that `outbox.toml` connects with this inbox.
+    pub(super) fn producers(&self, inbox: &Live) -> impl Iterator<Item = Arc<Live>> {
+        let reachable = self.connections.iter().filter_map(|connection| connection.live().ok());
+        reachable.filter(|outbox| outbox.declared.as_ref().is_some_and(|it| it.readers.contains_key(&inbox.name)))
+    }
+
     /// Fails unless the logins have the roles that a repair of this inbox needs.
     pub(super) fn check_repair(&self, inbox: &Live) -> Result<(), Failure> {
-        let is_producer = |it: &Arc<Live>| it.declared.as_ref().is_some_and(|it| it.readers.contains_key(&inbox.name));
-        let mut producers = self.connections.iter().filter_map(|it| it.live().ok()).filter(is_producer);
-        if inbox.allows_all() && inbox.access.can_receive && producers.all(|it| it.allows_all()) {
+        let producers_allow = self.producers(inbox).all(|producer| producer.allows_all());
+        if producers_allow && inbox.allows_all() && inbox.access.can_receive {
             return Ok(());
         }
 

@@ -182,9 +182,11 @@ async fn the_audit_log_of_an_aggregate_has_its_repair_also_after_a_purge() {
 
     sql(&it.store, "DELETE FROM outbox_resend_item").await;
 
-    let reasons = async |id| it.client.get(&format!("/audit?outbox=shop.public&aggregate={id}")).await.column(4);
-    assert_eq!(reasons("order-1").await, ["the queue was purged"]);
-    assert_eq!(reasons("order-2").await, [""; 0]);
+    for log in ["/audit?outbox=shop.public", "/audit?outbox=shop.billing"] {
+        let page = it.client.until(&format!("{log}&aggregate=order-1"), "resend").await;
+        assert_eq!(page.column(4), ["the queue was purged"]);
+        assert_eq!(it.client.get(&format!("{log}&aggregate=order-2")).await.rows().len(), 0);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

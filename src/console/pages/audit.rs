@@ -8,6 +8,7 @@ use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use chrono::SecondsFormat;
+use futures::future::join_all;
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -72,7 +73,7 @@ pub(crate) async fn show(
     Params(address): Params<Address>,
 ) -> Result<Response, Failure> {
     let connection = app.connection(address.outbox.as_deref())?;
-    let listed = async { list(&*connection.live()?, &address).await }.await;
+    let listed = async { list(&app, &*connection.live()?, &address).await }.await;
     let body = html! {
         h1 { "Audit log" }
         p.lead { "Every action from the console and the command line, newest first." }
@@ -94,17 +95,43 @@ pub(crate) async fn show(
     Ok((listed.err().map_or_default(|failure| failure.status), Page::new("/audit", "Audit log", body)).into_response())
 }
 
-async fn list(live: &Live, address: &Address) -> Result<Markup, Failure> {
+async fn list(app: &App, live: &Live, address: &Address) -> Result<Markup, Failure> {
     let (message, aggregate) = (address.message(live).await?, address.aggregate(live).await?);
     let filter = AuditFilter { aggregate: aggregate.as_deref(), ..address.filter(message) };
     let mut page = inspect::audit(&live.store, filter, PAGE_SIZE + 1).await?;
     let has_more = page.len() > PAGE_SIZE as usize;
     page.truncate(PAGE_SIZE as usize);
     let next = page.last().filter(|_| has_more).map(|last| address.href("/audit", &live.name, Some(last.id)));
+
+    let repairs = match aggregate.as_deref().filter(|_| message.is_none() && address.before.is_none()) {
+        Some(aggregate) => repairs(app, live, aggregate).await,
+        None => html! {},
+    };
     Ok(html! {
         @if page.is_empty() { (empty("No entries.")) } @else { (entries(live, &page)) }
         (pager(address.before.map(|_| address.href("/audit", &live.name, None)), next, "Older entries"))
+        (repairs)
     })
+}
+
+/// An inbox's repairs are audited at its producers. These are the ones among the aggregate's newest entries there.
+async fn repairs(app: &App, inbox: &Live, aggregate: &str) -> Markup {
+    let filter = AuditFilter { aggregate: Some(aggregate), ..AuditFilter::default() };
+    let sections = app.producers(inbox).map(async |producer| {
+        let read = async |producer: Arc<Live>| inspect::audit(&producer.store, filter, PAGE_SIZE).await;
+        let mut resends = app.connection(Some(&producer.name))?.briefly(false, read).await?;
+        resends.retain(|entry| entry.action == "resend");
+        Ok::<_, Failure>(html! {
+            @if !resends.is_empty() { h2 { "Repairs and resends in the log of " (producer.name) } (entries(&producer, &resends)) }
+        })
+    });
+
+    let sections = join_all(sections).await;
+    html! {
+        @for section in sections {
+            (section.unwrap_or_else(|failure| notice(Tone::Warning, &prose(&failure.text))))
+        }
+    }
 }
 
 pub(super) fn entries(live: &Live, entries: &[Answered]) -> Markup {
