@@ -76,3 +76,20 @@ async fn a_resend_is_found_by_an_aggregate_that_its_entry_has_no_room_for() {
     assert_eq!(page.rows().len(), 1);
     it.client.get("/audit.csv").await.has("order-1999").lacks("order-2000");
 }
+
+/// Neither of these repairs is a resend with items.
+#[tokio::test]
+async fn the_repair_of_a_direct_route_and_an_exclusion_are_found_by_their_aggregates() {
+    let it = Fixture::new(0).await;
+    let backfill = include_str!("../../src/repair/restore/sql/audit_backfill.sql");
+    let exclusions = include_str!("../../src/repair/restore/sql/audit_exclusions.sql");
+    let entries = format!(
+        "PREPARE backfill AS {backfill}; PREPARE exclusions AS {exclusions};
+         EXECUTE backfill('inbox:billing', 2, 'ann', 'stored', NULL, '{{order-1, order-2}}');
+         EXECUTE exclusions('inbox:billing', 2, 'ann', 'excluded', '{{order-2, order-2}}')"
+    );
+    sql(&it.store, &entries).await;
+
+    assert_eq!(it.client.get("/audit?aggregate=order-1").await.column(4), ["stored"]);
+    assert_eq!(it.client.get("/audit?aggregate=order-2").await.column(4), ["excluded", "stored"]);
+}
