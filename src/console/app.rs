@@ -1,7 +1,7 @@
 //! The state that requests share.
 //!
 //! Operators and viewers each have an [`App`]. A handler can reach only that of its user, so a page
-//! cannot show a viewer more than a reader's login could read.
+//! cannot show a viewer a handler's text or offer an action by mistake.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -122,7 +122,7 @@ impl Connection {
         connection
     }
 
-    /// The same connection, limited to what a reader's login can read and do.
+    /// The same connection, which withholds handlers' texts and allows no action, as a reader's login does.
     pub(super) fn for_viewer(&self) -> Arc<Self> {
         Arc::new(Self { is_for_viewer: true, ..self.clone() })
     }

@@ -14,6 +14,7 @@ use crate::store::{Store, StoreError, failed};
 /// What a connection may do, and facts that rarely change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "each is a privilege of its own")]
 pub struct Access {
     /// The database clock.
     pub now: DateTime<Utc>,

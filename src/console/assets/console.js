@@ -41,8 +41,9 @@ function describe(error) {
  * @param {Element} fresh
  */
 function replace(region, fresh) {
-  // A region with forms keeps what the user has entered, for as long as the state that they were made for.
-  if (region.hasAttribute('data-state') && region.getAttribute('data-state') === fresh.getAttribute('data-state')) return
+  // A region with forms keeps what the user has entered until the state that they were made for changes.
+  const state = region.getAttribute('data-state')
+  if (state !== null && state === fresh.getAttribute('data-state')) return
   const selection = getSelection()
   const isSelected = selection && !selection.isCollapsed && selection.containsNode(region, true)
   localize(fresh)
@@ -159,7 +160,7 @@ if (address.searchParams.has('done')) {
   history.replaceState(null, '', address)
 }
 
-// A browser can neither reload nor go back to the response to a form, so this page takes the address of the form's page.
+// A browser can neither reload nor go back to the response to a form, so it takes the address of the form's page.
 if ('posted' in document.body.dataset && URL.parse(document.referrer)?.origin === location.origin) {
   history.replaceState(null, '', document.referrer)
 }

@@ -82,7 +82,7 @@ impl Filter {
 
 /// What a filter selects of a census.
 pub(super) struct Matches<'a> {
-    /// Late messages stand behind their successors, so a cause may have no head at all. Then these are its dead messages.
+    /// Late messages stand behind their successors, so a cause may have no head. Then these are its dead messages.
     pub(super) heads: Vec<&'a Blocked>,
     /// How many dead messages match, and are not heads yet.
     pub(super) behind: usize,
