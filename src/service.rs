@@ -37,6 +37,8 @@ mod function_table;
 #[cfg(feature = "dispatcher")]
 mod functions;
 #[cfg(feature = "dispatcher")]
+mod key_lifetimes;
+#[cfg(feature = "dispatcher")]
 mod migration;
 #[cfg(feature = "monitoring")]
 mod monitoring;

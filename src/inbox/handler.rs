@@ -138,6 +138,8 @@ pub struct Handler<F> {
     /// `None`: all types.
     aggregate_types: Option<Vec<String>>,
     destination: Destination,
+    /// The event types that have a function, each after its aggregate type. `None`: one function takes all.
+    types_with_function: Option<Vec<(&'static str, &'static str)>>,
     remote_types: Vec<RemoteType>,
     call_records: CallRecords,
     /// Each call that has a connection holds a clone.
@@ -192,6 +194,7 @@ impl<F> Handler<F> {
             sharing: Sharing::Nothing,
             aggregate_types: None,
             destination: IN_PROCESS.clone(),
+            types_with_function: None,
             remote_types: Vec::new(),
             call_records: CallRecords::new(inbox.clone()),
             calls: Arc::default(),
@@ -219,6 +222,11 @@ impl<F> Handler<F> {
     /// Takes only these aggregate types.
     pub(crate) fn for_types(self, aggregate_types: Option<Vec<String>>) -> Self {
         Self { aggregate_types, ..self }
+    }
+
+    /// Says that no other event types have a function. Each follows its aggregate type.
+    pub(crate) fn with_functions_for(self, types: Vec<(&'static str, &'static str)>) -> Self {
+        Self { types_with_function: Some(types), ..self }
     }
 
     /// Returns a result for each message that it has started, and so at least one. Only the last can be
@@ -249,8 +257,15 @@ impl<F> Handler<F> {
         };
 
         // The dispatcher's timeout would fail every message of a batch.
-        let ended = tokio::time::timeout_at(limits.end_by + OVERTIME, applying).await;
-        results.extend(ended.unwrap_or_else(|_elapsed| Err(self.timed_out())).err());
+        let deadline = limits.end_by + OVERTIME;
+        let ended = tokio::time::timeout_at(deadline, applying).await;
+
+        if let Err(failure) = ended.unwrap_or_else(|_elapsed| Err(self.timed_out())) {
+            if let Some(failed) = messages.get(results.len()) {
+                Box::pin(self.note_if_without_function(failed, deadline)).await;
+            }
+            results.push(failure);
+        }
         results
     }
 

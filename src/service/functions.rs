@@ -12,6 +12,7 @@ use super::event::Event;
 use super::event_type::EventType;
 use super::function_table::{Call, FunctionTable};
 use crate::inbox::handler::HandlerError;
+use crate::inbox::handler::remote::KeyLifetime;
 
 const MAX_CALL_TIMEOUT: Duration = Duration::from_mins(30);
 
@@ -211,11 +212,16 @@ impl<S: Send + Sync + 'static, E: 'static> Functions<S, E> {
     /// a `KeyExpired` gate instead of another call. Every try may have, unless its error says
     /// [otherwise](HandlerError::not_executed).
     ///
+    /// Another version of the event, such as `Paid.v2`, does not inherit the lifetime. If this one is below the
+    /// default, the service starts only if each remote version has its own, or is
+    /// [safe to repeat](Self::safe_to_repeat).
+    ///
     /// # Panics
     /// These functions have no earlier `on_remote` for the type.
     #[track_caller]
     pub fn key_lifetime<T>(mut self, event_type: EventType<T>, lifetime: Duration) -> Self {
-        self.table.call_settings(event_type, "key_lifetime").key_lifetime = Some(lifetime.min(MAX_KEY_LIFETIME));
+        let lifetime = KeyLifetime::Stated(lifetime.min(MAX_KEY_LIFETIME));
+        self.table.call_settings(event_type, "key_lifetime").key_lifetime = lifetime;
         self
     }
 
@@ -228,7 +234,7 @@ impl<S: Send + Sync + 'static, E: 'static> Functions<S, E> {
     /// These functions have no earlier `on_remote` for the type.
     #[track_caller]
     pub fn safe_to_repeat<T>(mut self, event_type: EventType<T>) -> Self {
-        self.table.call_settings(event_type, "safe_to_repeat").key_lifetime = None;
+        self.table.call_settings(event_type, "safe_to_repeat").key_lifetime = KeyLifetime::SafeToRepeat;
         self
     }
 

@@ -1,5 +1,6 @@
 //! Runs a service's dispatchers, receivers and HTTP endpoint together.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use tracing::{info, warn};
 
 use super::builder::{Service, is_dev};
 use super::error::{Error, ErrorKind};
+use super::key_lifetimes;
 use crate::config::dispatcher::MAX_LONG_LEASE;
 use crate::display::sentence::safe;
 use crate::inbox;
@@ -94,6 +96,7 @@ impl Service {
     /// Finds the mistakes that need no database.
     fn check_description(&self) -> Result<(), String> {
         self.check_inbox_timeout()?;
+        key_lifetimes::check_versions(&Vec::from_iter(self.functions.remote_functions()))?;
 
         #[cfg(feature = "config-file")]
         if let Some(section) = self.section() {
@@ -186,8 +189,8 @@ impl Service {
             let first_step = Arc::clone(&self.functions).first_step();
 
             let all = all.map_err(unavailable)?.sharing(self.sharing).reporting_to(self.error_hook.clone());
-            let calling = all.for_types(aggregate_types).calling_remotely(remote_functions, &first_step);
-            handler = Some(calling.await.map_err(unavailable)?);
+            let own_types = all.for_types(aggregate_types).with_functions_for(self.functions.types(&BTreeSet::new()));
+            handler = Some(own_types.calling_remotely(remote_functions, &first_step).await.map_err(unavailable)?);
         }
 
         let name = own.name();

@@ -229,7 +229,7 @@ impl Test {
         }
 
         let stores_result = self.service.functions.remote_functions().any(|it| {
-            it.settings.key_lifetime.is_some()
+            it.settings.key_lifetime.limit().is_some()
                 && it.aggregate_type == event.aggregate_type
                 && it.event_type == event.event_type
         });

@@ -6,3 +6,4 @@ mod keys;
 mod limits;
 mod restores;
 mod results;
+mod versions;

@@ -51,19 +51,34 @@ pub(crate) type FirstStep =
     Arc<dyn Fn(Event) -> BoxFuture<'static, Result<Option<String>, HandlerError>> + Send + Sync>;
 
 /// How the application wants the calls of one event type to be made.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CallSettings {
     /// `None`: the dispatcher's `concurrency`.
     pub(crate) concurrency: Option<u32>,
     /// `None`: the timeout of any function.
     pub(crate) timeout: Option<Duration>,
-    /// `None`: the call is safe to repeat.
-    pub(crate) key_lifetime: Option<Duration>,
+    pub(crate) key_lifetime: KeyLifetime,
 }
 
-impl Default for CallSettings {
-    fn default() -> Self {
-        Self { concurrency: None, timeout: None, key_lifetime: Some(Duration::from_hours(23)) }
+/// What the application has said about how long its provider keeps an idempotency key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum KeyLifetime {
+    #[default]
+    Unstated,
+    Stated(Duration),
+    SafeToRepeat,
+}
+
+impl KeyLifetime {
+    pub(crate) const DEFAULT: Duration = Duration::from_hours(23);
+
+    /// For how long a call may be repeated. `None` if there is no limit.
+    pub(crate) const fn limit(self) -> Option<Duration> {
+        match self {
+            Self::Unstated => Some(Self::DEFAULT),
+            Self::Stated(lifetime) => Some(lifetime),
+            Self::SafeToRepeat => None,
+        }
     }
 }
 
@@ -132,7 +147,7 @@ impl<F> Handler<F> {
                 destination: self.destination.for_event_type(selected),
                 first_step: Arc::clone(first_step),
                 call_timeout,
-                key_lifetime: function.settings.key_lifetime,
+                key_lifetime: function.settings.key_lifetime.limit(),
                 pool_share,
                 throttled_until: Mutex::new(Instant::now()),
                 overdue_results: Arc::default(),
@@ -380,6 +395,19 @@ impl<F> Handler<F> {
 
         let waited = timeout_at(deadline, waiting).await;
         waited.unwrap_or(Err(last_error))
+    }
+
+    /// A failed try of an event without a function has called nobody. So the event's key does not age while it waits
+    /// for the release that has its function. An earlier call, as before a rollback, still counts.
+    pub(super) async fn note_if_without_function(&self, message: &Message, deadline: Instant) {
+        let own_type = (message.aggregate_type.as_str(), message.event_type.as_str());
+        if self.types_with_function.as_ref().is_none_or(|types| types.contains(&own_type)) {
+            return;
+        }
+
+        if let Err(error) = timeout_at(deadline, self.note(message, TryEnding::NotExecuted)).await {
+            tracing::warn!(%error, "the end of a call was not stored");
+        }
     }
 
     /// Stores an ending without a result. If that fails, the try counts as a call, which is the safe side.

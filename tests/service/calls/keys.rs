@@ -6,7 +6,7 @@ use std::time::Duration;
 use ordered_outbox::service::{Event, HandlerError, Service};
 use sqlx::PgTransaction;
 use test_support::WithFunction as _;
-use test_support::program;
+use test_support::{eventually, program};
 
 use super::fixture::{Bank, CHARGE, LONG, Response, has_entries, has_failed, let_pass, shop};
 use crate::fixture::{App, STEP, Started, assert_has, message, start, without_timeouts};
@@ -146,6 +146,47 @@ async fn the_try_of_a_function_without_a_call_counts_as_a_call() {
     running.stop().await;
 
     assert_eq!(bank.calls(), [""; 0]);
+}
+
+/// Runs a release without a function for the charge, until so many tries have failed in all.
+async fn fail_without_function(app: &App, tries: usize) {
+    let running = start(app.service().handle_own("order").configure(without_timeouts)).await;
+    eventually(&format!("{tries} tries have failed"), || async {
+        app.sql("UPDATE outbox SET available_at = now() WHERE status = 'pending'").await;
+        app.texts("SELECT error FROM outbox_failure").await.len() >= tries
+    })
+    .await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn an_event_that_waits_for_its_function_does_not_age() {
+    let app = App::new().await;
+    app.enqueue([message(CHARGE, "10")]).await;
+    fail_without_function(&app, 2).await;
+
+    let_pass(&app, "public", "2 days").await;
+    let running = start(shop(&app, Bank::responding(Response::Approved).functions())).await;
+    has_entries(&app, &["10 as txn-1"]).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_rollback_to_a_release_without_the_function_keeps_the_age_of_a_call() {
+    let app = App::new().await;
+    let (bank, running, _) = tried_once(&app, Response::Unconfirmed).await;
+    running.stop().await;
+
+    let_pass(&app, "public", "22 hours").await;
+    fail_without_function(&app, 3).await;
+
+    let_pass(&app, "public", "1 hour").await;
+    let running = start(shop(&app, bank.functions())).await;
+    app.reaches("public", &["dead"]).await;
+    running.stop().await;
+
+    assert_has(&app.texts("SELECT last_error FROM outbox").await[0], "KeyExpired");
+    assert_eq!(bank.calls(), ["10 in try 1"]);
 }
 
 // P10
