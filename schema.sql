@@ -3664,7 +3664,7 @@ BEGIN
     END IF;
 
     attributes := message.headers
-        - '{traceparent,tracestate,outbox:body,outbox:source,outbox:id,outbox:time,outbox:moved-to}'::text[]
+        - '{traceparent,tracestate,Replayed,outbox:body,outbox:source,outbox:id,outbox:time,outbox:moved-to}'::text[]
         || jsonb_strip_nulls(jsonb_build_object(
             'outbox-link', link, 'aggregate-type', message.aggregate_type, 'event-type', message.event_type,
             'created-at', CASE WHEN split_part(link, ' ', 3) = '-' THEN message.headers -> 'outbox:time' END));
@@ -5156,8 +5156,9 @@ BEGIN
     deduplication_id := message #>> '{attributes,MessageDeduplicationId}';
     headers := '{}';
 
-    -- SNS puts all attributes inside its envelope, so a message that has some is not one.
-    IF jsonb_typeof(attributes) IS DISTINCT FROM 'object' AND payload #>> '{}' LIKE '%"TopicArn"%'
+    -- SNS puts the sender's attributes inside its envelope, so a message that has some is not one.
+    IF (CASE jsonb_typeof(attributes) WHEN 'object' THEN attributes - 'Replayed' = '{}' ELSE true END)
+        AND payload #>> '{}' LIKE '%"TopicArn"%'
     THEN
         parsed := outbox_receive_json(payload #>> '{}');
         -- SNS writes only strings. As text, a number such as 1e99999 would be too large to store.
@@ -5232,8 +5233,8 @@ BEGIN
             END;
         END LOOP;
     END IF;
-    -- The trace context can differ between two sends of one message.
-    digest := sha256(convert_to((headers - '{traceparent,tracestate}'::text[])::text
+    -- The trace context can differ between two sends of one message, and SNS adds Replayed to one from its archive.
+    digest := sha256(convert_to((headers - '{traceparent,tracestate,Replayed}'::text[])::text
                                 || (payload #>> '{}'), getdatabaseencoding()));
 
     IF outbox_id IS NOT NULL AND translate(headers ->> 'created-at', '123456789', '000000000')
@@ -6205,6 +6206,7 @@ BEGIN
              THEN left(message.aggregate_id, 1 - length(suffix)) ELSE message.aggregate_id END,
         (SELECT jsonb_object_agg(h.name, h.value) FROM jsonb_each(message.headers) AS h (name, value)
          WHERE lower(h.name COLLATE "C") NOT IN ('outbox-cause', 'traceparent', 'tracestate')
+           AND h.name <> 'Replayed'
            AND (message.kafka -> 'added' ? h.name) IS NOT TRUE
            AND NOT starts_with(h.name, 'outbox:')))::text, getdatabaseencoding()));
 END
@@ -6796,7 +6798,7 @@ BEGIN
         message.kafka := from_kafka[place];
         -- The default is the digest that outbox_receive_parse gives the same message from a queue.
         message.digest := coalesce(digests[place], sha256(convert_to((
-            message_headers[place] - '{traceparent,tracestate,outbox:time,outbox:moved-to}'::text[]
+            message_headers[place] - '{traceparent,tracestate,Replayed,outbox:time,outbox:moved-to}'::text[]
             || jsonb_strip_nulls(jsonb_build_object(
                 'aggregate-type', message.aggregate_type, 'event-type', message.event_type,
                 'created-at', message.headers -> 'outbox:time')))::text

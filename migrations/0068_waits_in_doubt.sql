@@ -40,6 +40,58 @@ $$;
 
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 
+-- Up to schema 52, an inbox took the attribute outbox-link for a header, so such a record's digest includes it.
+-- The link can differ between two copies. The first one's is known for as long as its message is retained.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_had_link_digested(message outbox_incoming, known outbox_received) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    link CONSTANT text := coalesce(
+        (SELECT o.headers ->> 'outbox-link' FROM outbox AS o WHERE o.id = known.message_id),
+        substr(message.link, strpos(message.link, ' ') + 1));
+    attributes jsonb;
+BEGIN
+    IF link IS NULL THEN
+        RETURN false;
+    END IF;
+
+    attributes := message.headers
+        - '{traceparent,tracestate,Replayed,outbox:body,outbox:source,outbox:id,outbox:time,outbox:moved-to}'::text[]
+        || jsonb_strip_nulls(jsonb_build_object(
+            'outbox-link', link, 'aggregate-type', message.aggregate_type, 'event-type', message.event_type,
+            'created-at', CASE WHEN split_part(link, ' ', 3) = '-' THEN message.headers -> 'outbox:time' END));
+    RETURN known.digest = sha256(convert_to(attributes::text || (message.payload #>> '{}'), getdatabaseencoding()));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_had_link_digested IS
+    'Internal: whether an older schema has recorded this very message, with its link in the digest';
+
+-- The digest omits what differs in every replay: the id, also in an unordered message's aggregate
+-- id, the time, the trace context, and the headers that a tracer, a replicator or SNS has added.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_replay_digest(message outbox_incoming, key uuid) RETURNS bytea
+LANGUAGE plpgsql AS $$
+DECLARE
+    suffix CONSTANT text := '#' || message.producer_id;
+BEGIN
+    RETURN sha256(convert_to(jsonb_build_array(
+        key, message.aggregate_type, message.event_type, message.payload,
+        CASE WHEN right(message.aggregate_id, length(suffix)) = suffix
+             THEN left(message.aggregate_id, 1 - length(suffix)) ELSE message.aggregate_id END,
+        (SELECT jsonb_object_agg(h.name, h.value) FROM jsonb_each(message.headers) AS h (name, value)
+         WHERE lower(h.name COLLATE "C") NOT IN ('outbox-cause', 'traceparent', 'tracestate')
+           AND h.name <> 'Replayed'
+           AND (message.kafka -> 'added' ? h.name) IS NOT TRUE
+           AND NOT starts_with(h.name, 'outbox:')))::text, getdatabaseencoding()));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_replay_digest IS
+    'Internal: what a message has in common with its replays';
+
 -- The newest start decides, so a release that is rolled back takes its types with it. A type that stays keeps its time.
 --
 -- Execute: dispatcher
@@ -546,6 +598,322 @@ $$;
 COMMENT ON FUNCTION outbox_repaired IS
     'Internal: a message with changes applied, or its problem';
 
+-- The source of another producer's Kafka record is its topic. A message's link is returned in the header
+-- outbox:link, behind the name of its queue.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_receive_parse(
+    original text, OUT source text, OUT producer_id text, OUT outbox_id bigint,
+    OUT deduplication_id text, OUT aggregate_id text, OUT aggregate_type text, OUT event_type text,
+    OUT payload jsonb, OUT headers jsonb, OUT digest bytea, OUT is_escaped boolean)
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    parsed record := outbox_receive_json(original);
+    message CONSTANT jsonb := parsed.value;
+    attributes jsonb := nullif(message -> 'messageAttributes', '{}');
+    binaries text[];
+    name text;
+    written text;
+    moved_to text;
+    link text COLLATE "C";
+BEGIN
+    is_escaped := parsed.is_escaped;
+    payload := message -> 'body';
+    producer_id := message ->> 'messageId';
+    IF (jsonb_typeof(payload) = 'string' AND length(producer_id) BETWEEN 1 AND 128) IS NOT TRUE THEN
+        RAISE EXCEPTION 'a record has no messageId or no body: pass the Records of an SQS event '
+            'unchanged' USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+    source := coalesce('kafka:' || left(message ->> 'kafkaTopic', 256),
+                       concat('sqs:', left(split_part(message ->> 'eventSourceARN', ':', -1), 256)));
+    deduplication_id := message #>> '{attributes,MessageDeduplicationId}';
+    headers := '{}';
+
+    -- SNS puts the sender's attributes inside its envelope, so a message that has some is not one.
+    IF (CASE jsonb_typeof(attributes) WHEN 'object' THEN attributes - 'Replayed' = '{}' ELSE true END)
+        AND payload #>> '{}' LIKE '%"TopicArn"%'
+    THEN
+        parsed := outbox_receive_json(payload #>> '{}');
+        -- SNS writes only strings. As text, a number such as 1e99999 would be too large to store.
+        IF parsed.value @> '{"Type": "Notification"}' AND parsed.value ?& '{Timestamp,UnsubscribeURL}'
+            AND parsed.value @? 'strict $ ? (@.TopicArn.type() == "string"
+                && @.MessageId.type() == "string" && @.Message.type() == "string")'
+            AND coalesce(jsonb_typeof(parsed.value -> 'Subject'), 'null') IN ('string', 'null')
+            AND (parsed.value @? 'strict $.MessageAttributes.* ? (@.type() != "object"
+                || @.*.type() != "string")') IS NOT TRUE
+            AND parsed.value ->> 'TopicArn' LIKE 'arn:%:sns:%'
+            AND length(parsed.value ->> 'MessageId') BETWEEN 1 AND 128
+        THEN
+            is_escaped := is_escaped OR parsed.is_escaped;
+            source := 'sns:' || left(split_part(parsed.value ->> 'TopicArn', ':', -1), 256);
+            producer_id := parsed.value ->> 'MessageId';
+            payload := parsed.value -> 'Message';
+            attributes := nullif(parsed.value -> 'MessageAttributes', '{}');
+            headers := jsonb_strip_nulls(jsonb_build_object('Subject', parsed.value ->> 'Subject'));
+        END IF;
+    END IF;
+    IF jsonb_typeof(attributes) = 'object' THEN
+        SELECT headers || jsonb_object_agg(
+                   CASE WHEN starts_with(a.key, 'outbox:') THEN 'x-' || a.key ELSE a.key END,
+                   coalesce(a.value ->> 'stringValue', a.value ->> 'binaryValue',
+                            a.value ->> 'Value', a.value #>> '{}', '')),
+               array_agg(a.key) FILTER (
+                   WHERE coalesce(a.value ->> 'dataType', a.value ->> 'Type') = 'Binary'
+                     AND NOT starts_with(a.key, 'outbox:'))
+        INTO headers, binaries
+        FROM jsonb_each(attributes) AS a;
+    END IF;
+
+    IF headers ->> 'outbox-id' ~ '^[1-9][0-9]*$' AND length(headers ->> 'outbox-id') <= 18 THEN
+        producer_id := headers ->> 'outbox-id';
+        outbox_id := producer_id;
+        headers := headers - 'outbox-id';
+        -- A dead-letter queue replaces the deduplication id.
+        source := CASE
+            WHEN deduplication_id LIKE '_%-' || producer_id AND length(deduplication_id) <= 128
+            THEN left(deduplication_id, -length(producer_id) - 1) ELSE 'outbox:unknown' END;
+        -- Only a resend adds this attribute, so it is not part of the digest.
+        moved_to := headers ->> 'outbox-moved-to';
+        headers := headers - 'outbox-moved-to';
+        -- A link differs between two sends, so it is not part of the digest either. One that names another
+        -- message was copied from that, and is an ordinary header.
+        link := headers ->> 'outbox-link';
+        IF link ~ '^[!-~]+-[0-9]+ (?:queue|topic|run|skip) [!-~]+(?: [1-9][0-9]* [0-9]+(?: [!-~]+)*)?$'
+            AND length(link) <= 1024
+            AND split_part(split_part(link, ' ', 1), '-', -1) = producer_id
+            AND length(split_part(link, ' ', 4)) <= 18 AND length(split_part(link, ' ', 5)) <= 17
+            -- Padded, they compare as numbers do.
+            AND lpad(split_part(link, ' ', 4), 18) < lpad(producer_id, 18)
+        THEN
+            headers := headers - 'outbox-link';
+            source := left(split_part(link, ' ', 1), -length(producer_id) - 1);
+            IF strpos(source, '%') > 0 THEN
+                source := outbox_percent_decode(source);
+            END IF;
+            IF split_part(link, ' ', 3) <> '-' THEN
+                headers := jsonb_build_object('created-at', split_part(link, ' ', 3)) || headers;
+            END IF;
+        ELSE
+            link := NULL;
+        END IF;
+        -- With --sns-safe-attributes, an outbox sends some text as Binary.
+        FOREACH name IN ARRAY coalesce(binaries, '{}') LOOP
+            BEGIN
+                headers := headers || jsonb_strip_nulls(jsonb_build_object(
+                    name, convert_from(decode(headers ->> name, 'base64'), 'UTF8')));
+            EXCEPTION WHEN data_exception THEN
+                is_escaped := true;
+            END;
+        END LOOP;
+    END IF;
+    -- The trace context can differ between two sends of one message, and SNS adds Replayed to one from its archive.
+    digest := sha256(convert_to((headers - '{traceparent,tracestate,Replayed}'::text[])::text
+                                || (payload #>> '{}'), getdatabaseencoding()));
+
+    IF outbox_id IS NOT NULL AND translate(headers ->> 'created-at', '123456789', '000000000')
+                                 = '0000-00-00T00:00:00.000000Z' THEN
+        BEGIN
+            written := to_char((headers ->> 'created-at')::timestamptz AT TIME ZONE 'UTC',
+                               'YYYY-MM-DD"T"HH24:MI:SS.US"Z"');
+            headers := headers - 'created-at';
+        EXCEPTION WHEN data_exception THEN
+            NULL;  -- It stays an ordinary header.
+        END;
+    ELSIF outbox_id IS NULL AND message #>> '{attributes,SentTimestamp}' ~ '^[0-9]{13}$' THEN
+        written := to_char(
+            to_timestamp((message #>> '{attributes,SentTimestamp}')::bigint / 1000.0)
+                AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"');
+    END IF;
+    aggregate_type := coalesce(nullif(headers ->> 'aggregate-type', ''), 'unknown');
+    event_type := coalesce(nullif(headers ->> 'event-type', ''), 'unknown');
+    aggregate_id := coalesce(nullif(message #>> '{attributes,MessageGroupId}', ''),
+                             'no-group:' || producer_id);
+    -- Without its group, a message has no predecessor here.
+    IF link IS NOT NULL AND aggregate_id <> 'no-group:' || producer_id THEN
+        link := translate(left(split_part(coalesce(message ->> 'eventSourceARN', ''), ':', -1), 256), ' ', '_')
+                || ' ' || link;
+    ELSE
+        link := NULL;
+    END IF;
+    IF length(aggregate_id) > 256 THEN
+        aggregate_id := left(aggregate_id, 128) || '...' || md5(aggregate_id);
+    END IF;
+    headers := (headers - '{aggregate-type,event-type}'::text[]) || jsonb_strip_nulls(
+        jsonb_build_object('outbox:body', 'text', 'outbox:source', source,
+                           'outbox:id', producer_id, 'outbox:time', written,
+                           'outbox:moved-to', left(moved_to, 128), 'outbox:link', link));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_receive_parse IS
+    'Reads one record of an SQS event';
+
+-- Each array has one element per message, in arrival order. Those with a default describe what a
+-- broker has done to a message, so a direct route omits them. An external event has passed no broker
+-- and is no copy of an outbox's message, so only its source and id identify it.
+--
+-- The steps have no settings of their own, and run with this function's.
+--
+-- Execute: receiver
+CREATE OR REPLACE FUNCTION outbox_store(
+    sources text[], producer_ids text[], outbox_ids bigint[], aggregate_types text[],
+    aggregate_ids text[], event_types text[], bodies text[], message_headers jsonb[],
+    digests bytea[] DEFAULT NULL, deduplication_ids text[] DEFAULT NULL,
+    are_escaped boolean[] DEFAULT NULL, originals text[] DEFAULT NULL, from_kafka jsonb[] DEFAULT NULL,
+    are_external boolean DEFAULT false, OUT stored integer, OUT duplicates integer, OUT gated integer)
+LANGUAGE plpgsql SECURITY DEFINER
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    has_sourceless CONSTANT boolean := 'outbox:unknown' = ANY (sources);
+    has_foreign CONSTANT boolean := array_position(outbox_ids, NULL) IS NOT NULL;
+    is_inbox boolean;
+    has_moved boolean;
+    subscribed text[];
+    unversioned text;
+    is_discarded boolean;
+    discarded text[];
+    discard outbox_incoming;
+    -- Those that came through a queue. A successor can name them.
+    discards outbox_incoming[] := '{}';
+    body record;
+    message outbox_incoming;
+    messages outbox_incoming[] := '{}';
+    ordinary integer[];
+    admitted outbox_incoming[] := '{}';
+BEGIN
+    SELECT EXISTS (SELECT FROM pg_trigger AS t
+                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox'),
+           ARRAY(SELECT s.event_type FROM outbox_subscription AS s),
+           cardinality(sources) > 0 AND (SELECT i.location FROM outbox_identity AS i WHERE i.one) <> outbox_location()
+    INTO is_inbox, subscribed, has_moved;
+    IF NOT is_inbox THEN
+        RAISE EXCEPTION 'schema % is an outbox, which would send received messages again: create '
+            'an inbox with `outbox migrate --inbox --schema NAME`', current_schema()
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        RAISE EXCEPTION 'outbox_receive must see what other receivers commit: call it under READ '
+            'COMMITTED' USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF coalesce(cardinality(sources), 0) <> ANY (ARRAY[
+        cardinality(producer_ids), cardinality(outbox_ids), cardinality(aggregate_types),
+        cardinality(aggregate_ids), cardinality(event_types), cardinality(bodies),
+        cardinality(message_headers)])
+    THEN
+        RAISE EXCEPTION 'the arrays differ in length: give each one element per message'
+            USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+
+    -- A provider's event comes through the application's API, which a pause leaves running.
+    IF has_moved AND are_external THEN
+        PERFORM outbox_settle_move();
+    ELSIF has_moved THEN
+        PERFORM outbox_admit(NULL, '{}');
+    END IF;
+
+    -- The caller acknowledges the messages after the commit.
+    IF current_setting('synchronous_commit') = 'off' THEN
+        PERFORM set_config('synchronous_commit', 'on', true);
+    END IF;
+
+    FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
+        -- A notice stands in for a message that its producer has skipped, and counts as a discard of that.
+        is_discarded := event_types[place] = 'outbox:skipped'
+            AND split_part(message_headers[place] ->> 'outbox:link', ' ', 3) = 'skip';
+        IF subscribed <> '{}' AND is_discarded IS NOT TRUE THEN
+            unversioned := regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '');
+            -- A message without a type may have lost it on its way. Nothing could resend an external one.
+            IF NOT are_external AND unversioned <> ALL (subscribed || 'unknown'::text) THEN
+                discarded := array_append(discarded, unversioned);
+                is_discarded := true;
+            END IF;
+        END IF;
+        IF is_discarded THEN
+            IF deduplication_ids IS NOT NULL AND from_kafka[place] IS NULL AND outbox_ids[place] IS NOT NULL THEN
+                discard.source := sources[place];
+                discard.outbox_id := outbox_ids[place];
+                discard.aggregate_id := aggregate_ids[place];
+                discard.link := message_headers[place] ->> 'outbox:link';
+                discards := array_append(discards, discard);
+            END IF;
+            CONTINUE;
+        END IF;
+
+        message.source := sources[place];
+        message.producer_id := producer_ids[place];
+        message.outbox_id := outbox_ids[place];
+        message.aggregate_type := aggregate_types[place];
+        message.aggregate_id := aggregate_ids[place];
+        message.event_type := event_types[place];
+        message.payload := to_jsonb(bodies[place]);
+        message.link := message_headers[place] ->> 'outbox:link';
+        message.headers := message_headers[place] - 'outbox:link' || jsonb_build_object(
+            'outbox:body', 'text', 'outbox:source', message.source, 'outbox:id', message.producer_id);
+        message.written_at := message.headers ->> 'outbox:time';
+        message.deduplication_id := deduplication_ids[place];
+        message.is_escaped := are_escaped[place];
+        message.original := originals[place];
+        message.kafka := from_kafka[place];
+        -- The default is the digest that outbox_receive_parse gives the same message from a queue.
+        message.digest := coalesce(digests[place], sha256(convert_to((
+            message_headers[place] - '{traceparent,tracestate,Replayed,outbox:time,outbox:moved-to}'::text[]
+            || jsonb_strip_nulls(jsonb_build_object(
+                'aggregate-type', message.aggregate_type, 'event-type', message.event_type,
+                'created-at', message.headers -> 'outbox:time')))::text
+            || bodies[place], getdatabaseencoding())));
+        IF are_external IS NOT TRUE THEN
+            body := outbox_receive_body(message.payload);
+            message.body_hash := body.hash;
+            message.envelope_id := body.envelope_id;
+        END IF;
+        messages := array_append(messages, message);
+    END LOOP;
+
+    IF discarded IS NOT NULL THEN
+        PERFORM outbox_store_discards(discarded);
+    END IF;
+
+    IF cardinality(messages) + cardinality(discards) = 0 THEN
+        SELECT 0, 0, 0 INTO stored, duplicates, gated;
+        RETURN;
+    END IF;
+
+    -- All locks come first, so that the next statement sees what their holders have committed.
+    PERFORM outbox_store_lock(messages || discards, has_sourceless, has_foreign AND NOT are_external);
+    IF are_external THEN
+        PERFORM outbox_store_lock_ids(messages);
+    END IF;
+    IF has_sourceless THEN
+        messages := outbox_recall_sources(messages);
+        discards := outbox_recall_sources(discards);
+    END IF;
+
+    IF cardinality(discards) > 0 THEN
+        INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state)
+        SELECT d.aggregate_id, d.source, d.outbox_id, 'discarded' FROM unnest(discards) AS d
+        ON CONFLICT DO NOTHING;
+    END IF;
+
+    -- For a single message, a verdict costs less than this shortcut.
+    IF cardinality(messages) > 1 AND NOT (has_sourceless OR has_foreign) THEN
+        ordinary := outbox_classify_ordinary(messages);
+    END IF;
+    admitted := outbox_store_admit(messages, ordinary, are_external);
+
+    gated := 0;
+    IF cardinality(admitted) > 0 THEN
+        gated := outbox_store_insert(admitted);
+    END IF;
+    IF are_external IS NOT TRUE THEN
+        gated := outbox_store_waits(messages || discards, admitted, gated);
+    END IF;
+    stored := cardinality(admitted) - gated;
+    duplicates := cardinality(messages) - cardinality(admitted);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_store IS
+    'Internal: the one way into an inbox. It drops duplicates, and stores doubtful messages as gates';
+
 -- The owner of the tables owns each new function. A function that runs with its owner's privileges,
 -- or has a search_path, finds only the objects of this schema.
 DO $$
@@ -556,8 +924,9 @@ DECLARE
         outbox_declare_handled_types, outbox_expected_since, outbox_predecessor_sent,
         outbox_take_over}';
     replaced CONSTANT name[] := '{
-        outbox_follow_links, outbox_lacks_predecessor, outbox_place, outbox_repaired,
-        outbox_start_reading}';
+        outbox_follow_links, outbox_had_link_digested, outbox_lacks_predecessor, outbox_place,
+        outbox_receive_parse, outbox_repaired, outbox_replay_digest, outbox_start_reading,
+        outbox_store}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP

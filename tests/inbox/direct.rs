@@ -71,6 +71,7 @@ async fn both_functions_store_the_same() {
     let headers = [
         "{}",
         r#"{"tenant": "ü", "count": 7, "traceparent": "x", "outbox-moved-to": "eu"}"#,
+        r#"{"Replayed": "true"}"#,
         r#"{"created-at": "yesterday"}"#,
         r#"{"created-at": "2026-01-02T03:04:05.000006Z"}"#,
         r#"{"created-at": "0000-01-02T03:04:05.000006Z"}"#,

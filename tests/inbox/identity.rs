@@ -1,11 +1,11 @@
 //! Which messages are new, duplicates or gates.
 
 use futures::future::join_all;
-use serde_json::json;
+use serde_json::{Value, json};
 use sqlx::Executor as _;
 
 use crate::fixture::{
-    DEDUPLICATION, DUPLICATE, GATED, Inbox, STORED, assert_has, foreign, of, ours, receive, redriven, with,
+    DEDUPLICATION, DUPLICATE, GATED, Inbox, STORED, assert_has, envelope, foreign, of, ours, receive, redriven, with,
 };
 
 #[tokio::test]
@@ -14,6 +14,27 @@ async fn a_duplicate_is_dropped() {
     let batch = [ours("a", 1), ours("a", 2), ours("a", 1), foreign("x"), foreign("x")];
     assert_eq!(inbox.receive(&batch).await, (4, 1, 0));
     assert_eq!(inbox.receive(&batch).await, (0, 5, 0));
+}
+
+/// The record as SNS replays it from a topic's archive.
+fn from_archive(mut record: Value) -> Value {
+    record["messageAttributes"]["Replayed"] = json!({"dataType": "String", "stringValue": "true"});
+    with(record, "/messageId", "replayed")
+}
+
+#[tokio::test]
+async fn a_replay_from_a_topics_archive_is_a_duplicate() {
+    let inbox = Inbox::new().await;
+    let wrapped = foreign(&envelope("x"));
+    let mut marked_envelope: Value = serde_json::from_str(&envelope("x")).unwrap();
+    marked_envelope["MessageAttributes"]["Replayed"] = json!({"Type": "String", "Value": "true"});
+
+    for (first, second) in [(ours("a", 1), from_archive(ours("a", 1))), (from_archive(ours("a", 2)), ours("a", 2))] {
+        assert_eq!([inbox.receive(&[first]).await, inbox.receive(&[second]).await], [STORED, DUPLICATE]);
+    }
+
+    let batch = [wrapped.clone(), from_archive(wrapped), foreign(&marked_envelope.to_string())];
+    assert_eq!(inbox.receive(&batch).await, (1, 2, 0));
 }
 
 #[tokio::test]

@@ -51,6 +51,14 @@ async fn an_equal_replay_is_dropped() {
 }
 
 #[tokio::test]
+async fn a_replay_is_dropped_if_it_comes_from_a_topics_archive() {
+    let (originals, mut replays, ledger) = handled_twice(INVOICE, INVOICE).await;
+    replays[0]["messageAttributes"]["Replayed"] = json!({"dataType": "String", "stringValue": "true"});
+
+    assert_eq!([ledger.inbox.receive(&originals).await, ledger.inbox.receive(&replays).await], [STORED, DUPLICATE]);
+}
+
+#[tokio::test]
 async fn a_replay_is_dropped_by_every_route() {
     let (queue, raw, mut wrapped) = (Queue::fifo().await, Queue::fifo().await, Topic::alone().await);
     let mut topic = Topic::alone().await;

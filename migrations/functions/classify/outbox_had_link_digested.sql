@@ -15,7 +15,7 @@ BEGIN
     END IF;
 
     attributes := message.headers
-        - '{traceparent,tracestate,outbox:body,outbox:source,outbox:id,outbox:time,outbox:moved-to}'::text[]
+        - '{traceparent,tracestate,Replayed,outbox:body,outbox:source,outbox:id,outbox:time,outbox:moved-to}'::text[]
         || jsonb_strip_nulls(jsonb_build_object(
             'outbox-link', link, 'aggregate-type', message.aggregate_type, 'event-type', message.event_type,
             'created-at', CASE WHEN split_part(link, ' ', 3) = '-' THEN message.headers -> 'outbox:time' END));

@@ -1,5 +1,5 @@
 -- The digest omits what differs in every replay: the id, also in an unordered message's aggregate
--- id, the time, the trace context, and the headers that a tracer or a replicator has added.
+-- id, the time, the trace context, and the headers that a tracer, a replicator or SNS has added.
 --
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_replay_digest(message outbox_incoming, key uuid) RETURNS bytea
@@ -13,6 +13,7 @@ BEGIN
              THEN left(message.aggregate_id, 1 - length(suffix)) ELSE message.aggregate_id END,
         (SELECT jsonb_object_agg(h.name, h.value) FROM jsonb_each(message.headers) AS h (name, value)
          WHERE lower(h.name COLLATE "C") NOT IN ('outbox-cause', 'traceparent', 'tracestate')
+           AND h.name <> 'Replayed'
            AND (message.kafka -> 'added' ? h.name) IS NOT TRUE
            AND NOT starts_with(h.name, 'outbox:')))::text, getdatabaseencoding()));
 END

@@ -29,8 +29,9 @@ BEGIN
     deduplication_id := message #>> '{attributes,MessageDeduplicationId}';
     headers := '{}';
 
-    -- SNS puts all attributes inside its envelope, so a message that has some is not one.
-    IF jsonb_typeof(attributes) IS DISTINCT FROM 'object' AND payload #>> '{}' LIKE '%"TopicArn"%'
+    -- SNS puts the sender's attributes inside its envelope, so a message that has some is not one.
+    IF (CASE jsonb_typeof(attributes) WHEN 'object' THEN attributes - 'Replayed' = '{}' ELSE true END)
+        AND payload #>> '{}' LIKE '%"TopicArn"%'
     THEN
         parsed := outbox_receive_json(payload #>> '{}');
         -- SNS writes only strings. As text, a number such as 1e99999 would be too large to store.
@@ -105,8 +106,8 @@ BEGIN
             END;
         END LOOP;
     END IF;
-    -- The trace context can differ between two sends of one message.
-    digest := sha256(convert_to((headers - '{traceparent,tracestate}'::text[])::text
+    -- The trace context can differ between two sends of one message, and SNS adds Replayed to one from its archive.
+    digest := sha256(convert_to((headers - '{traceparent,tracestate,Replayed}'::text[])::text
                                 || (payload #>> '{}'), getdatabaseencoding()));
 
     IF outbox_id IS NOT NULL AND translate(headers ->> 'created-at', '123456789', '000000000')

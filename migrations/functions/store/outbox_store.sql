@@ -105,7 +105,7 @@ BEGIN
         message.kafka := from_kafka[place];
         -- The default is the digest that outbox_receive_parse gives the same message from a queue.
         message.digest := coalesce(digests[place], sha256(convert_to((
-            message_headers[place] - '{traceparent,tracestate,outbox:time,outbox:moved-to}'::text[]
+            message_headers[place] - '{traceparent,tracestate,Replayed,outbox:time,outbox:moved-to}'::text[]
             || jsonb_strip_nulls(jsonb_build_object(
                 'aggregate-type', message.aggregate_type, 'event-type', message.event_type,
                 'created-at', message.headers -> 'outbox:time')))::text
