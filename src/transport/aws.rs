@@ -28,6 +28,7 @@ use crate::message::validation::MAX_BYTES;
 use crate::model::check::CHECK_TIMEOUT;
 use crate::model::outcome::Trouble;
 
+mod background_load;
 pub(super) mod batches;
 pub(super) mod check;
 pub(crate) mod classify;

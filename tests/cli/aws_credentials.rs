@@ -2,15 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use axum::Router;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::json;
 use tokio::task::JoinHandle;
 
-use test_support::Database;
 use test_support::program::Outbox;
+use test_support::sqs::Sqs;
+use test_support::{Database, eventually, seed};
 
 /// What every way gives out in the end.
 const KEY: &str = "ASIAOFTHEROLE";
@@ -227,4 +232,50 @@ async fn a_profile_has_a_process_that_prints_keys() {
     let config = "[profile shop]\ncredential_process = cat \"$HOME/keys\"\n";
     let home = Home::with(&[(".aws/config", config), ("keys", &keys.to_string())]);
     aws.is_used_with(&[("AWS_PROFILE", "shop")], &home).await;
+}
+
+/// Dispatches one aggregate's messages, each of which needs a request, and asserts that they arrive. The agent of a
+/// container gives out credentials that the SDK wants to renew at once. `delay` gets the number of each request to it.
+async fn delivers_with_agent(delay: fn(usize) -> Duration) {
+    let (database, sqs) = (Database::new().await, Sqs::start());
+    let store = database.store().await;
+    let ids = seed(&store, &[("a", "Paid"); 3]).await;
+
+    let soon = sqlx::query_scalar::<_, DateTime<Utc>>("SELECT now() + interval '4 minutes'").fetch_one(store.pool());
+    let expiration = soon.await.unwrap().to_rfc3339_opts(SecondsFormat::Secs, true);
+    let keys = json!({"AccessKeyId": KEY, "SecretAccessKey": SECRET, "Token": SESSION, "Expiration": expiration});
+    let requests = Arc::new(AtomicUsize::new(0));
+    let respond = async move || {
+        tokio::time::sleep(delay(requests.fetch_add(1, SeqCst))).await;
+        keys.to_string()
+    };
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let agent_url = format!("http://{}/v1/credentials", listener.local_addr().unwrap());
+    let agent = tokio::spawn(async { axum::serve(listener, Router::new().fallback(respond)).await.unwrap() });
+
+    let mut dispatcher = test_support::program::async_command();
+    dispatcher.args(["run", "--listen=off", "--publish-timeout=2s", "--queue-url", &sqs.create("orders.fifo", &[])]);
+    dispatcher.env_clear().envs([
+        ("DATABASE_URL", database.url()),
+        ("AWS_EC2_METADATA_DISABLED", "true"),
+        ("AWS_ENDPOINT_URL", &sqs.endpoint()),
+        ("AWS_REGION", "us-east-1"),
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &agent_url),
+        ("HOME", "/nowhere"),
+    ]);
+    let _running = dispatcher.stderr(Stdio::null()).spawn().unwrap();
+
+    eventually("all have arrived", || async { sqs.delivered().get("a") == Some(&ids) }).await;
+    agent.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn valid_credentials_are_used_while_their_source_hangs() {
+    delivers_with_agent(|request| if request == 0 { Duration::ZERO } else { Duration::from_hours(1) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_of_credentials_may_take_longer_than_a_request() {
+    delivers_with_agent(|_| Duration::from_secs(2)).await;
 }

@@ -7,6 +7,7 @@ use aws_config::SdkConfig;
 use tokio::sync::Mutex;
 
 use super::AwsConfig;
+use super::background_load::loading_in_background;
 use super::classify::{Failure, Fault, request_fault};
 use super::failure::Failed;
 use crate::model::check::CHECK_TIMEOUT;
@@ -33,6 +34,7 @@ impl<C: Clone> Renewing<C> {
         config: SdkConfig,
         make: impl Fn(&SdkConfig) -> C + Send + Sync + 'static,
     ) -> Self {
+        let make = move |config: &SdkConfig| make(&loading_in_background(config));
         let client = RwLock::new(make(&config));
         Self {
             origin: origin.clone(),
