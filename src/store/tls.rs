@@ -1,8 +1,12 @@
 //! Gives a connection the verification that its URL asks of libpq, and names what is left.
 //!
 //! The driver reads a root certificate only in the modes that verify, and has no other way to authenticate a
-//! server. So whatever asks for more than its mode gives raises the mode. What the driver cannot do in any mode,
-//! such as distrusting the system's CAs, is a finding of `outbox check`.
+//! server. So whatever asks for more than its mode gives raises the mode. What the driver cannot do in any mode
+//! is a finding of `outbox check`.
+//!
+//! It cannot distrust the system's CAs. sqlx-core 0.9 has code for an empty set of roots, but each feature that gives
+//! rustls its cryptography also adds roots, so that code cannot be built. Nor does sqlx take a verifier, or show the
+//! server's certificate. A check on a connection of our own would prove nothing about the driver's next one.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -134,18 +138,12 @@ impl Wishes {
         let trusts_more = own_file.is_none() || own_file != system_file;
         let verifies = matches!(mode, PgSslMode::VerifyCa | PgSslMode::VerifyFull);
 
-        let certificates = match mode {
-            PgSslMode::VerifyCa if trusts_more => Some(
-                "the host name is not verified, and the system's CAs are trusted too, so a public certificate for \
-                 any host is accepted: set sslmode=verify-full",
-            ),
-            PgSslMode::VerifyFull if own_file.is_some() && trusts_more => Some(
-                "the system's CAs are trusted for this host name too, and not only those of sslrootcert, as in \
-                 psql. If the server has a public certificate, set sslrootcert=system. To trust only the file, also \
-                 name it in SSL_CERT_FILE, which applies to all connections of the process",
-            ),
-            _ => None,
-        };
+        // With `verify-full`, a public certificate must be for this very host, as with `sslrootcert=system`.
+        let certificates = (matches!(mode, PgSslMode::VerifyCa) && trusts_more).then_some(
+            "the host name is not verified, and the system's CAs are trusted too, so a public certificate for any \
+             host is accepted: set sslmode=verify-full. To connect to an address, put the certificate's name into \
+             the URL, and add hostaddr=ADDRESS",
+        );
 
         let revocations = (verifies && self.has_revocation_list).then_some(
             "a revoked certificate is accepted, because the revocation list that psql would read is not supported",
@@ -234,7 +232,6 @@ mod tests {
         for (wishes, mode, finding) in [
             (Wishes::default(), PgSslMode::VerifyCa, "for any host"),
             (with_root("ca.pem"), PgSslMode::VerifyCa, "for any host"),
-            (with_root("ca.pem"), PgSslMode::VerifyFull, "SSL_CERT_FILE"),
             (Wishes { has_revocation_list: true, ..with_root(SYSTEM) }, PgSslMode::VerifyFull, "revoked"),
         ] {
             let unmet = wishes.unmet(mode, None);
@@ -243,12 +240,12 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_named_if_we_verify_as_much() {
+    fn nothing_is_named_if_no_certificate_of_another_host_passes() {
         for (wishes, mode) in [
             (Wishes::default(), PgSslMode::Require),
             (with_root(SYSTEM), PgSslMode::VerifyFull),
             (with_root("ca.pem"), PgSslMode::VerifyCa),
-            (with_root("ca.pem"), PgSslMode::VerifyFull),
+            (with_root("rds.pem"), PgSslMode::VerifyFull),
         ] {
             assert_eq!(wishes.unmet(mode, Some(Path::new("ca.pem"))), [""; 0], "{wishes:?} {mode:?}");
         }

@@ -237,18 +237,21 @@ async fn the_systems_authorities_are_trusted_for_the_right_host_only() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
-async fn check_says_that_the_systems_authorities_are_trusted_beside_a_root_certificate() {
+async fn check_warns_of_the_systems_authorities_only_if_the_host_name_is_not_verified() {
     let authority = Authority::new();
     let Some(server) = TlsServer::start(&authority) else { return };
-    let (system, other) = (TempFile::new(&authority.pem), TempFile::new(Authority::new().pem));
-    for (parameters, finding) in [
-        (format!("sslmode=verify-ca&sslrootcert={}", other.path()), "a public certificate for any host"),
-        (format!("sslmode=verify-full&sslrootcert={}", other.path()), "the system's CAs are trusted"),
-        (format!("sslmode=require&sslrootcert={}", other.path()), "the system's CAs are trusted"),
-    ] {
-        let url = format!("postgres://outbox:hunter2@localhost:{}/postgres?{parameters}", server.port);
-        let findings = tls_findings(&url, &system);
-        assert!(findings.len() == 1 && findings[0].contains(finding), "{parameters}: {findings:?}");
+    let (system, own) = (TempFile::new(Authority::new().pem), TempFile::new(&authority.pem));
+    let findings = |host: &str, mode: &str| {
+        let parameters = format!("sslmode={mode}&sslrootcert={}", own.path());
+        tls_findings(&format!("postgres://outbox:hunter2@{host}:{}/postgres?{parameters}", server.port), &system)
+    };
+
+    for mode in ["verify-full", "require"] {
+        assert_eq!(findings("localhost", mode), [""; 0], "{mode}");
+    }
+    for (host, mode) in [("localhost", "verify-ca"), ("127.0.0.1", "require")] {
+        let findings = findings(host, mode);
+        assert!(findings.len() == 1 && findings[0].contains("a public certificate for any host"), "{findings:?}");
     }
 }
 
