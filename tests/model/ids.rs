@@ -20,12 +20,20 @@ impl Ids {
         self.0 == 0
     }
 
+    pub(super) fn count(self) -> usize {
+        self.0.count_ones() as usize
+    }
+
     pub(super) fn has(self, id: u8) -> bool {
         self.0 & (1 << id) != 0
     }
 
     pub(super) fn first(self) -> Option<u8> {
         (self.0 != 0).then_some(self.0.trailing_zeros() as u8)
+    }
+
+    pub(super) fn last(self) -> Option<u8> {
+        self.0.checked_ilog2().map(|highest| highest as u8)
     }
 
     /// The ids below the lowest of `stops`.
@@ -38,7 +46,7 @@ impl Ids {
     }
 
     pub(super) fn each(self) -> impl Iterator<Item = u8> {
-        (0..self.0.checked_ilog2().map_or(0, |highest| highest as u8 + 1)).filter(move |id| self.has(*id))
+        (0..self.last().map_or(0, |highest| highest + 1)).filter(move |id| self.has(*id))
     }
 }
 

@@ -1,17 +1,19 @@
 //! A model of losses behind a queue (P10): one aggregate, whose messages name their predecessors.
 //!
-//! The queue loses any message, and delivers the others in any order, as redrives do. The producer skips
-//! messages, the inbox discards those of some types, and a repair runs beside all of that.
+//! The queue loses any message, and delivers the others in any order, as redrives do. The inbox stores them
+//! in batches of any size. The producer skips messages, the inbox discards those of some types, and a repair runs
+//! beside all of that. In one scenario, the inbox fails over to a standby that lags.
 //!
 //! It omits topics, retention, replays, a consumer that joins later, a handler that fails, and an
 //! operator who ends a wait.
 
+mod batch;
 mod inbox;
 mod rule;
 mod system;
 
 use rule::Rule;
-use system::{MESSAGES, Sending, State, Step, System};
+use system::{MESSAGES, Scenario, State, Step, System};
 
 use crate::ids::Ids;
 use crate::search::Graph;
@@ -37,7 +39,7 @@ impl Promise {
         match self {
             Self::InOrder => inbox.applied != inbox.applied.until(system.expected(state) - inbox.applied),
             Self::NoWaitInVain => {
-                let known = inbox.stored() | inbox.left_out;
+                let known = inbox.stored | inbox.left_out;
                 let outstanding = Ids::below(MESSAGES) - state.skipped - known;
                 inbox.wait.is_some() && known == known.until(outstanding)
             }
@@ -62,13 +64,13 @@ impl Promise {
 }
 
 /// One system for each choice of the messages whose type the inbox discards.
-fn systems(sending: Sending, without: Option<Rule>) -> impl Iterator<Item = System> {
-    Ids::below(MESSAGES).subsets().map(move |discarded| System { sending, discarded, without })
+fn systems(scenario: Scenario, without: Option<Rule>) -> impl Iterator<Item = System> {
+    Ids::below(MESSAGES).subsets().map(move |discarded| System { scenario, discarded, without })
 }
 
-fn assert_promises(sending: Sending, promises: &[Promise]) {
+fn assert_promises(scenario: Scenario, promises: &[Promise]) {
     let mut states = 0;
-    for system in systems(sending, None) {
+    for system in systems(scenario, None) {
         let graph = system.explore(|_| false);
         states += graph.states.len();
         for promise in promises {
@@ -80,9 +82,9 @@ fn assert_promises(sending: Sending, promises: &[Promise]) {
     println!("{states} states");
 }
 
-fn assert_needed(mutations: &[(Rule, Sending, Promise)]) {
-    for &(rule, sending, promise) in mutations {
-        let trace = systems(sending, Some(rule)).find_map(|system| {
+fn assert_needed(mutations: &[(Rule, Scenario, Promise)]) {
+    for &(rule, scenario, promise) in mutations {
+        let trace = systems(scenario, Some(rule)).find_map(|system| {
             let graph = system.explore(|state| promise.is_broken_in(&system, state));
             promise.counterexample(&system, &graph)
         });
@@ -96,54 +98,78 @@ fn assert_needed(mutations: &[(Rule, Sending, Promise)]) {
 // P10
 #[test]
 fn losses_and_redrives_break_no_order_and_nothing_waits_in_vain() {
-    assert_promises(Sending::OneByOne, &Promise::ALL);
+    assert_promises(Scenario::OneByOne, &Promise::ALL);
 }
 
 // P10
 #[test]
 fn a_partly_refused_request_breaks_no_order() {
-    assert_promises(Sending::Batched, &[Promise::InOrder, Promise::NeedsNoCommand, Promise::RepairCompletes]);
+    assert_promises(Scenario::Runs, &[Promise::InOrder, Promise::NeedsNoCommand, Promise::RepairCompletes]);
+}
+
+// P10
+#[test]
+fn a_failover_during_a_repair_breaks_no_order() {
+    assert_promises(Scenario::Failover, &[Promise::InOrder, Promise::NoWaitInVain, Promise::RepairCompletes]);
 }
 
 #[test]
 fn each_rule_of_a_link_is_needed() {
     assert_needed(&[
-        (Rule::FollowsLink, Sending::OneByOne, Promise::InOrder),
-        (Rule::LinkPassesSkipped, Sending::OneByOne, Promise::NoWaitInVain),
-        (Rule::LooksForRecord, Sending::OneByOne, Promise::InOrder),
+        (Rule::FollowsLink, Scenario::OneByOne, Promise::InOrder),
+        (Rule::LinkPassesSkipped, Scenario::OneByOne, Promise::NoWaitInVain),
+        (Rule::LooksForRecord, Scenario::OneByOne, Promise::InOrder),
     ]);
 }
 
 #[test]
 fn each_rule_of_a_notice_is_needed() {
     assert_needed(&[
-        (Rule::SkipSendsNotice, Sending::Batched, Promise::NeedsNoCommand),
-        (Rule::NoticeFollowsEarlier, Sending::Batched, Promise::InOrder),
+        (Rule::SkipSendsNotice, Scenario::Runs, Promise::NeedsNoCommand),
+        (Rule::NoticeFollowsEarlier, Scenario::Runs, Promise::InOrder),
     ]);
 }
 
 #[test]
 fn each_rule_of_a_discard_is_needed() {
     assert_needed(&[
-        (Rule::DiscardPassesWaitOn, Sending::OneByOne, Promise::InOrder),
-        (Rule::DiscardLeavesRecord, Sending::OneByOne, Promise::NeedsNoCommand),
+        (Rule::DiscardPassesWaitOn, Scenario::OneByOne, Promise::InOrder),
+        (Rule::DiscardLeavesRecord, Scenario::OneByOne, Promise::NeedsNoCommand),
+    ]);
+}
+
+/// In the batch 1, 0, 3, the wait for 2 begins at 3, and the late 0 must move it to 1.
+#[test]
+fn each_rule_of_a_batch_is_needed() {
+    assert_needed(&[
+        (Rule::LateStopsSuccessors, Scenario::OneByOne, Promise::InOrder),
+        (Rule::WaitMovesForward, Scenario::OneByOne, Promise::InOrder),
     ]);
 }
 
 #[test]
 fn each_rule_of_a_placement_is_needed() {
     assert_needed(&[
-        (Rule::PlacesWhenComplete, Sending::OneByOne, Promise::InOrder),
-        (Rule::MovesSuccessors, Sending::OneByOne, Promise::InOrder),
+        (Rule::PlacesWhenComplete, Scenario::OneByOne, Promise::InOrder),
+        (Rule::MovesSuccessors, Scenario::OneByOne, Promise::InOrder),
     ]);
 }
 
 #[test]
 fn each_rule_of_a_repair_is_needed() {
     assert_needed(&[
-        (Rule::RepairExcludes, Sending::OneByOne, Promise::RepairCompletes),
-        (Rule::RepairExcludesLast, Sending::OneByOne, Promise::InOrder),
-        (Rule::RepairExcludesOnlyCompared, Sending::OneByOne, Promise::InOrder),
-        (Rule::RepairStopsAtUnsent, Sending::Batched, Promise::InOrder),
+        (Rule::RepairExcludes, Scenario::OneByOne, Promise::RepairCompletes),
+        (Rule::RepairExcludesLast, Scenario::OneByOne, Promise::InOrder),
+        (Rule::RepairExcludesOnlyCompared, Scenario::OneByOne, Promise::InOrder),
+        (Rule::RepairStopsAtUnsent, Scenario::Runs, Promise::InOrder),
+    ]);
+}
+
+#[test]
+fn each_rule_of_a_fence_is_needed() {
+    assert_needed(&[
+        (Rule::StoreIsFenced, Scenario::Failover, Promise::InOrder),
+        (Rule::ExclusionIsFenced, Scenario::Failover, Promise::InOrder),
+        (Rule::FenceIsOfComparison, Scenario::Failover, Promise::InOrder),
     ]);
 }

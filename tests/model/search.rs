@@ -3,9 +3,10 @@
 //! It keeps the steps between them, which stateright does not. So it can check that a goal remains
 //! reachable from every state, also where steps form cycles.
 
-use std::collections::HashMap;
 use std::fmt::Debug;
 use std::hash::Hash;
+
+use fnv::FnvHashMap;
 
 pub(super) struct Graph<State, Step> {
     /// The nearest come first.
@@ -22,7 +23,8 @@ impl<State: Copy + Eq + Hash, Step: Copy + Debug> Graph<State, Step> {
         is_enough: impl Fn(&State) -> bool,
     ) -> Self {
         let mut graph = Self { states: vec![start], arrivals: vec![Vec::new()] };
-        let mut indexes = HashMap::from([(start, 0)]);
+        // In a debug build, the standard hash function would take most of the time.
+        let mut indexes = FnvHashMap::from_iter([(start, 0)]);
         let mut from = 0;
         while let Some(state) = graph.states.get(from).copied().filter(|state| !is_enough(state)) {
             for (step, next) in successors(&state) {

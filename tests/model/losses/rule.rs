@@ -16,11 +16,15 @@ pub(super) enum Rule {
     DiscardPassesWaitOn,
     /// A discarded message counts as arrived.
     DiscardLeavesRecord,
+    /// A late message starts a wait too, which lets it take its place.
+    LateStopsSuccessors,
+    /// A wait moves to an earlier row, as when one batch both lacks a message and brings an earlier one late.
+    WaitMovesForward,
     /// A wait ends when the aggregate lacks nothing, and not with the first late message.
     PlacesWhenComplete,
     /// The successors move behind the late messages.
     MovesSuccessors,
-    /// A repair tells the inbox which awaited messages it leaves out.
+    /// A repair tells the inbox which messages it leaves out.
     RepairExcludes,
     /// It does so after it has stored the others.
     RepairExcludesLast,
@@ -28,4 +32,10 @@ pub(super) enum Rule {
     RepairExcludesOnlyCompared,
     /// It takes nothing behind a message that is still to be sent, because what it stores has no link.
     RepairStopsAtUnsent,
+    /// It stores only on one server of the inbox, and ends when it meets another.
+    StoreIsFenced,
+    /// The same holds for its exclusions.
+    ExclusionIsFenced,
+    /// That server is the one which it has compared. The mutation takes the one of its first write.
+    FenceIsOfComparison,
 }

@@ -1,5 +1,10 @@
 //! The producer, the queue and the repair around the inbox, and every step that they can take.
 
+use std::sync::LazyLock;
+
+use fnv::FnvHashMap;
+
+use super::batch::Batch;
 use super::inbox::Inbox;
 use super::rule::Rule;
 use crate::ids::Ids;
@@ -8,11 +13,29 @@ use crate::search::Graph;
 /// Enough for a discarded message between a lost one and a waiting one, and one more anywhere.
 pub(super) const MESSAGES: u8 = 4;
 
+/// The predecessor that each message or notice named when it was sent.
+pub(super) type Links = [Option<u8>; MESSAGES as usize];
+
+/// What a repair stores has no links.
+const NO_LINKS: Links = [None; MESSAGES as usize];
+
+/// For each set of messages in transit, every way in which some of them can arrive.
+static DELIVERIES: LazyLock<FnvHashMap<Ids, Vec<Step>>> = LazyLock::new(|| {
+    let deliveries = |in_transit| {
+        let is_in_order = |batch| Batch::prefixes_of(in_transit).any(|oldest| oldest == batch);
+        let step = |batch| if is_in_order(batch) { Step::Deliver(batch) } else { Step::DeliverOutOfOrder(batch) };
+        Batch::all_of(in_transit).into_iter().map(step).collect()
+    };
+    Ids::below(MESSAGES).subsets().map(|in_transit| (in_transit, deliveries(in_transit))).collect()
+});
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sending {
+pub(super) enum Scenario {
     OneByOne,
     /// In a run, the queue can refuse a message and accept its successors. A skip is followed by a notice.
-    Batched,
+    Runs,
+    /// All messages are sent at the start. The inbox fails over once, to a standby that lags by any amount.
+    Failover,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -21,13 +44,23 @@ pub(super) struct State {
     pub(super) skipped: Ids,
     /// The skipped messages whose notices were sent.
     noticed: Ids,
-    /// The predecessor that each message or notice named when it was sent.
-    links: [Option<u8>; MESSAGES as usize],
+    links: Links,
     /// In the queue, or in its dead-letter queue.
     in_transit: Ids,
     pub(super) has_lost: bool,
     pub(super) inbox: Inbox,
+    server: Server,
+    /// What the standby has, once it gets no further commits.
+    lagging: Option<Inbox>,
     repair: Repair,
+}
+
+/// A server of the inbox, as `pg_postmaster_start_time()` tells it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+enum Server {
+    #[default]
+    Primary,
+    Promoted,
 }
 
 /// What is left to do of the latest comparison. A new one replaces it, as after an interruption.
@@ -35,6 +68,8 @@ pub(super) struct State {
 struct Repair {
     to_store: Ids,
     to_exclude: Ids,
+    /// The only server that takes its writes.
+    fence: Option<Server>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,13 +82,19 @@ pub(super) enum Step {
     Notify(u8),
     /// A purge, an expiry or another reader.
     Lose(u8),
-    Deliver(u8),
-    /// It arrives while an earlier message is in the dead-letter queue, which is redriven later.
-    DeliverAhead(u8),
+    /// The oldest messages of the queue arrive in order.
+    Deliver(Batch),
+    /// Any others arrive, in any order, as when some are redriven from the dead-letter queue.
+    DeliverOutOfOrder(Batch),
     Apply(u8),
     Compare,
-    Backfill(u8),
+    Backfill(Batch),
     Exclude,
+    /// The fence refuses the repair's next write, and the repair ends.
+    EndAtFence,
+    /// The standby gets no further commits.
+    Lag,
+    FailOver,
 }
 
 impl Step {
@@ -63,7 +104,7 @@ impl Step {
     }
 
     pub(super) const fn is_of_repair(self) -> bool {
-        matches!(self, Self::Compare | Self::Backfill(_) | Self::Exclude)
+        matches!(self, Self::Compare | Self::Backfill(_) | Self::Exclude | Self::EndAtFence)
     }
 }
 
@@ -74,7 +115,7 @@ impl State {
 }
 
 pub(super) struct System {
-    pub(super) sending: Sending,
+    pub(super) scenario: Scenario,
     /// The messages whose type the inbox does not take.
     pub(super) discarded: Ids,
     pub(super) without: Option<Rule>,
@@ -92,39 +133,64 @@ impl System {
 
     pub(super) fn explore(&self, is_enough: impl Fn(&State) -> bool) -> Graph<State, Step> {
         let successors = |state: &State| self.steps(state).into_iter().map(|it| (it, self.after(*state, it))).collect();
-        Graph::explore(State::default(), successors, is_enough)
+        Graph::explore(self.start(), successors, is_enough)
+    }
+
+    fn start(&self) -> State {
+        let sent_before = if self.scenario == Scenario::Failover { MESSAGES } else { 0 };
+        (0..sent_before).fold(State::default(), |state, id| self.after(state, Step::Send(id)))
     }
 
     fn steps(&self, state: &State) -> Vec<Step> {
         let mut steps = Vec::new();
+        self.add_producer_steps(state, &mut steps);
+        self.add_queue_steps(state, &mut steps);
+        steps.extend(state.inbox.head().map(Step::Apply));
+        self.add_repair_steps(state, &mut steps);
 
+        if self.scenario == Scenario::Failover && state.server == Server::Primary {
+            steps.push(if state.lagging.is_some() { Step::FailOver } else { Step::Lag });
+        }
+        steps
+    }
+
+    fn add_producer_steps(&self, state: &State, steps: &mut Vec<Step>) {
         let next = state.unsent().first();
         steps.extend(next.map(Step::Send));
-        match self.sending {
-            Sending::OneByOne => steps.extend(next.map(Step::Skip)),
-            Sending::Batched => {
-                steps.extend(state.unsent().each().skip(1).map(Step::SendAhead));
-                steps.extend(state.unsent().each().map(Step::Skip));
-
-                let unnoticed = state.skipped - state.noticed;
-                let due =
-                    if self.has(Rule::NoticeFollowsEarlier) { unnoticed.until(state.unsent()) } else { unnoticed };
-                steps.extend(due.each().filter(|_| self.has(Rule::SkipSendsNotice)).map(Step::Notify));
-            }
+        if self.scenario != Scenario::Runs {
+            steps.extend(next.map(Step::Skip));
+            return;
         }
 
-        steps.extend(state.in_transit.first().map(Step::Deliver));
-        steps.extend(state.in_transit.each().skip(1).map(Step::DeliverAhead));
-        // Only an operator ends the wait for a lost notice.
-        steps.extend((state.in_transit - state.skipped).each().map(Step::Lose));
-        steps.extend(state.inbox.head().map(Step::Apply));
+        steps.extend(state.unsent().each().skip(1).map(Step::SendAhead));
+        steps.extend(state.unsent().each().map(Step::Skip));
 
-        let Repair { to_store, to_exclude } = state.repair;
-        let may_exclude = to_store.is_empty() || !self.has(Rule::RepairExcludesLast);
+        let unnoticed = state.skipped - state.noticed;
+        let due = if self.has(Rule::NoticeFollowsEarlier) { unnoticed.until(state.unsent()) } else { unnoticed };
+        if self.has(Rule::SkipSendsNotice) {
+            steps.extend(due.each().map(Step::Notify));
+        }
+    }
+
+    fn add_queue_steps(&self, state: &State, steps: &mut Vec<Step>) {
+        steps.extend_from_slice(&DELIVERIES[&state.in_transit]);
+
+        // Only an operator ends the wait for a lost notice. A failover makes losses of its own.
+        if self.scenario != Scenario::Failover {
+            steps.extend((state.in_transit - state.skipped).each().map(Step::Lose));
+        }
+    }
+
+    fn add_repair_steps(&self, state: &State, steps: &mut Vec<Step>) {
+        let Repair { to_store, to_exclude, fence } = state.repair;
+        let is_on_other_server = fence.is_some_and(|server| server != state.server);
+        let unless_fenced = |rule, write| if is_on_other_server && self.has(rule) { Step::EndAtFence } else { write };
+
         steps.push(Step::Compare);
-        steps.extend(to_store.first().map(Step::Backfill));
-        steps.extend((may_exclude && !to_exclude.is_empty()).then_some(Step::Exclude));
-        steps
+        steps.extend(Batch::prefixes_of(to_store).map(|it| unless_fenced(Rule::StoreIsFenced, Step::Backfill(it))));
+        if !to_exclude.is_empty() && (to_store.is_empty() || !self.has(Rule::RepairExcludesLast)) {
+            steps.push(unless_fenced(Rule::ExclusionIsFenced, Step::Exclude));
+        }
     }
 
     fn after(&self, mut state: State, step: Step) -> State {
@@ -137,32 +203,48 @@ impl System {
             Step::Notify(id) => {
                 state.noticed = state.noticed | Ids::only(id);
                 state.in_transit = state.in_transit | Ids::only(id);
-                state.links[id as usize] = (Ids::below(id) & state.sent).each().last();
+                state.links[id as usize] = (Ids::below(id) & state.sent).last();
             }
             Step::Skip(id) => state.skipped = state.skipped | Ids::only(id),
             Step::Lose(id) => {
                 state.in_transit = state.in_transit - Ids::only(id);
+                state.links[id as usize] = None;
                 state.has_lost = true;
             }
-            Step::Deliver(id) | Step::DeliverAhead(id) => {
-                state.in_transit = state.in_transit - Ids::only(id);
-                let predecessor = state.links[id as usize].take();
-                state.inbox.store(self, id, predecessor, state.skipped.has(id));
+            Step::Deliver(batch) | Step::DeliverOutOfOrder(batch) => {
+                state.inbox.store(self, batch, &state.links, state.skipped);
+                state.in_transit = state.in_transit - batch.to_set();
+                for &id in batch.ids() {
+                    state.links[id as usize] = None;
+                }
             }
             Step::Apply(id) => state.inbox.apply(id),
             Step::Compare => state.repair = self.compare(&state),
-            Step::Backfill(id) => {
-                state.repair.to_store = state.repair.to_store - Ids::only(id);
-                state.inbox.store(self, id, None, false);
+            Step::Backfill(batch) => {
+                state.repair.to_store = state.repair.to_store - batch.to_set();
+                state.repair.fence.get_or_insert(state.server);
+                state.inbox.store(self, batch, &NO_LINKS, Ids::NONE);
             }
             Step::Exclude => state.inbox.exclude(self, std::mem::take(&mut state.repair.to_exclude)),
+            Step::EndAtFence => state.repair = Repair::default(),
+            Step::Lag => state.lagging = Some(state.inbox),
+            // The handler's effects are in the same database, and the queue has deleted what the primary had stored.
+            Step::FailOver => {
+                state.inbox = state.lagging.take().unwrap_or(state.inbox);
+                state.server = Server::Promoted;
+                state.has_lost = true;
+            }
+        }
+
+        if (state.repair.to_store | state.repair.to_exclude).is_empty() {
+            state.repair = Repair::default();
         }
         state
     }
 
     fn predecessor(&self, state: &State, id: u8) -> Option<u8> {
         let passed = if self.has(Rule::LinkPassesSkipped) { state.skipped } else { Ids::NONE };
-        (Ids::below(id) - passed).each().last()
+        (Ids::below(id) - passed).last()
     }
 
     fn compare(&self, state: &State) -> Repair {
@@ -173,8 +255,9 @@ impl System {
             _ => self.discarded & compared,
         };
         Repair {
-            to_store: compared - self.discarded - state.inbox.stored(),
+            to_store: compared - self.discarded - state.inbox.stored,
             to_exclude: excludable - state.inbox.left_out,
+            fence: self.has(Rule::FenceIsOfComparison).then_some(state.server),
         }
     }
 }
