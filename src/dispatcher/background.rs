@@ -71,8 +71,8 @@ impl Background {
         let queues = destinations.linked_queues();
         if !queues.is_empty() {
             tasks.repeat(ReaderWatch::new(store.clone(), queues), stop);
-            tasks.repeat(Notices::new(shared, publisher), stop);
         }
+        tasks.repeat(Notices::new(shared, publisher), stop);
 
         // These keep claims cheap and prompt.
         let stranded = Arc::new(AtomicU64::new(0));

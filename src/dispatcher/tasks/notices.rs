@@ -3,6 +3,9 @@
 //! A *notice* takes the message's place in the queue, with its id and its link, but without its contents. So the
 //! inbox still waits for whatever precedes it, and the queue drops the notice if it has just accepted the message.
 //! A repeated or late one changes nothing, so a notice needs no lease.
+//!
+//! A skip does not know the routes, so it lists a notice whenever some queue has had an inbox that waits. This task
+//! ends those that no inbox needs, without sending them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +25,9 @@ use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
+/// While no queue can take a notice, a step can only end some.
+const QUIET_INTERVAL: Duration = Duration::from_secs(30);
+
 /// The notices of one step, which are sent at once.
 const PAGE: usize = 20;
 
@@ -30,22 +36,38 @@ pub(in crate::dispatcher) struct Notices<P> {
     publisher: Arc<P>,
     /// Those that cannot be sent yet must not keep the others back.
     after: MessageId,
+    listed_at: Option<Instant>,
     unsent: LogRateLimiter,
 }
 
 impl<P: Publisher> Notices<P> {
     pub(in crate::dispatcher) fn new(shared: &SharedState, publisher: Arc<P>) -> Self {
-        Self { shared: shared.clone(), publisher, after: 0, unsent: LogRateLimiter::default() }
+        Self { shared: shared.clone(), publisher, after: 0, listed_at: None, unsent: LogRateLimiter::default() }
     }
 
-    /// The next page of skipped messages that nothing unfinished precedes, without their contents.
-    async fn due(&mut self) -> Result<Vec<Message>, StoreError> {
-        let SharedState { store, queues, routes, .. } = &self.shared;
+    /// The labels of the queues that can take a notice now. Any other reader than an inbox would take it for an event.
+    fn ready_queues(&self) -> Vec<String> {
+        let queues = self.shared.destinations.linked_queues().into_iter();
+        let ready = queues.filter(|queue| queue.has_waiting_inbox(Instant::now()) && queue.is_closed());
+        ready.map(|queue| queue.destination.label().to_owned()).collect()
+    }
+
+    /// The next page of skipped messages for the `ready` queues that nothing unfinished precedes, without their
+    /// contents. Also ends the notices that no inbox needs.
+    async fn due(&mut self, ready: &[String]) -> Result<Vec<Message>, StoreError> {
+        let SharedState { store, config, queues, routes, .. } = &self.shared;
         // A paused copy, or a dispatcher in a route conflict, must send nothing.
         let ClaimableTypes::AllExcept(in_conflict) = routes.permit().await?.types else { return Ok(Vec::new()) };
 
         let routes = routes_as_json(queues, &in_conflict);
-        let query = statement!(skip_notices, routes = routes, after = self.after, max_rows = PAGE as i64);
+        let query = statement!(
+            skip_notices,
+            routes = routes,
+            ready = ready,
+            forces_runs = config.group_batching > 1,
+            after = self.after,
+            max_rows = PAGE as i64
+        );
         let rows = query.fetch_all(store.executor()).await.map_err(failed("list the notices of skips"))?;
         self.after = rows.get(PAGE - 1).map_or(0, |last| last.id);
 
@@ -62,15 +84,12 @@ impl<P: Publisher> Notices<P> {
         Ok(notices.collect())
     }
 
-    /// Returns whether this notice is finished: sent, impossible, or of no use.
+    /// Returns whether this notice is finished: sent, or impossible.
     async fn send(&self, mut notice: Message) -> bool {
         let Some(destination) = self.publisher.destination(&notice) else { return false };
         let target = self.shared.destinations.target(&destination, &*self.publisher);
-        if !target.is_linked_queue() {
-            return true;
-        }
-        // Any other reader would take it for an event.
-        if !target.has_waiting_inbox(Instant::now()) || !target.is_closed() {
+        // A queue of another account can have the same label.
+        if !target.has_waiting_inbox(Instant::now()) {
             return false;
         }
 
@@ -99,11 +118,13 @@ impl<P: Publisher> Task for Notices<P> {
     const IS_PROMPT: bool = false;
 
     async fn step(&mut self) -> Result<Duration, StoreError> {
-        let queues = self.shared.destinations.linked_queues();
-        if !queues.iter().any(|queue| queue.has_waiting_inbox(Instant::now())) {
+        let ready = self.ready_queues();
+        if ready.is_empty() && self.listed_at.is_some_and(|time| time.elapsed() < QUIET_INTERVAL) {
             return Ok(INTERVAL);
         }
-        let mut notices = self.due().await?;
+
+        self.listed_at = Some(Instant::now());
+        let mut notices = self.due(&ready).await?;
         if notices.is_empty() {
             return Ok(INTERVAL);
         }

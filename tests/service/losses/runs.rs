@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
+use ordered_outbox::service::Service;
 use test_support::eventually;
 use test_support::program::{self, Ran};
-use test_support::sqs::{Entry, EntryFault, Fault};
+use test_support::sqs::{Entry, EntryFault, Fault, Sqs};
 
-use super::{ORDERS, Pipeline, QUEUE, REFUSAL, message, order_and_event, schedule_of};
-use crate::fixture::{App, STEP};
+use super::{ORDERS, Pipeline, QUEUE, REFUSAL, message, order_and_event, schedule_of, start_receiver};
+use crate::fixture::{App, STEP, start};
+use crate::guest::sdk_config;
 
 const INVALID: EntryFault = EntryFault::Refused("InvalidMessageContents", true);
 
@@ -236,6 +238,62 @@ async fn status_counts_a_skipped_message_until_its_notice_is_sent() {
     eventually("the wait ends", || async { pipeline.waiting_orders().await == 0 }).await;
     eventually("the notice is recorded", || async { !status().await.contains(UNSENT) }).await;
     pipeline.stop().await;
+}
+
+#[tokio::test]
+async fn a_consumer_that_is_down_gets_its_notice_when_it_is_back() {
+    let mut pipeline = Pipeline::with_runs().await;
+    let id = pipeline.overtaken_gate().await;
+    pipeline.receiver.stop().await;
+    let obstacles = "SELECT coalesce(obstacle, '') FROM outbox_queue_reader";
+    eventually("it is missed", || async { pipeline.producer.texts(obstacles).await == ["not_reading"] }).await;
+    run(&pipeline.producer, "", format!("skip {id} --reason=test")).await;
+
+    pipeline.receiver = start_receiver(&pipeline.consumer, &pipeline.sqs).await;
+
+    pipeline.until_applied(&["0 1", "0 3"]).await;
+    pipeline.stop().await;
+}
+
+/// Writes messages that were first tried 20 days ago and are skipped, with the audit entries that list their notices.
+async fn skip_failed(producer: &App, aggregate_type: &str, count: u32) {
+    let insert = format!(
+        "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, first_tried_at, done_at,
+                             skip_reason)
+         SELECT '{aggregate_type}', 'skipped-' || n, 'Step', '1', 'done', now() - interval '20 days', now(), 'failed'
+         FROM generate_series(1, {count}) AS n;
+         INSERT INTO outbox_audit (answered_by, action, kind, name, before, after)
+         SELECT 'test', 'skip', 'message', id, '{{}}', '{{}}' FROM outbox
+         WHERE aggregate_type = '{aggregate_type}'"
+    );
+    producer.sql(&insert).await;
+}
+
+#[tokio::test]
+async fn a_notice_ends_unless_an_inbox_may_wait_for_it() {
+    let (producer, sqs) = (App::new().await, Sqs::start());
+    let readers = "INSERT INTO outbox_queue_reader (queue, inbox, obstacle, checked_at, waits_since, waits_until)
+        SELECT queue || '.fifo', 'ledger', obstacle, now(), now() - interval '30 days', now() - age::interval
+        FROM (VALUES ('down', 'not_reading', '13 days'), ('gone', 'not_reading', '15 days'),
+                     ('replaced', 'no_inbox', '1 day')) AS r (queue, obstacle, age)";
+    producer.sql(readers).await;
+
+    let mut sender = Service::new("orders", producer.pool.clone()).aws_config(&sdk_config(&sqs.endpoint()));
+    for name in ["down", "gone", "replaced", "plain"] {
+        sender = sender.route(name, sqs.create(&format!("{name}.fifo"), &[]));
+    }
+    for (aggregate_type, count) in [("down", 1), ("gone", 1), ("replaced", 1), ("plain", 300), ("unrouted", 300)] {
+        skip_failed(&producer, aggregate_type, count).await;
+    }
+    let noted = "SELECT aggregate_type FROM outbox JOIN outbox_skip_notice ON message_id = id";
+    assert_eq!(producer.texts(noted).await.len(), 603);
+
+    let running = start(sender).await;
+
+    eventually("notices end", || async { producer.texts(noted).await.len() < 603 }).await;
+    assert_eq!(producer.texts(noted).await, ["down"]);
+    assert_eq!(sqs.accepted().len(), 0);
+    running.stop().await;
 }
 
 #[tokio::test]
