@@ -31,6 +31,7 @@ pub(super) async fn execute(command: Command, system: &System, output: Output) -
         Command::Resend(args) => Box::pin(resend::execute(args, system, output)).await,
         Command::Restore(args) => Box::pin(restore::execute(args, system, output)).await,
         Command::Consumer(args) => Box::pin(consumer::execute(args, system, output)).await,
+        Command::Source(args) => Box::pin(source::execute(args, system, output)).await,
 
         // These only read, so they cover every selected part.
         Command::Status => Box::pin(status::execute(system, output)).await,
@@ -52,7 +53,6 @@ pub(super) async fn execute(command: Command, system: &System, output: Output) -
         Command::Repartition(args) => on.one(args, repartition::execute).await,
         Command::Purge(args) => on.one(args, purge::execute).await,
         Command::Erase(args) => on.one(args, erase::execute).await,
-        Command::Source(args) => on.one(args, source::execute).await,
         Command::Recover(args) => on.one(args, recover::execute).await,
     }
 }

@@ -10,11 +10,16 @@
 
 use std::time::Duration;
 
+use sqlx::PgConnection;
+
 use super::pause;
 use crate::model::check::{Check, State};
 use crate::store::{Store, StoreError, failed, has_sqlstate};
 
 const CHECK: &str = "identity";
+
+/// From this schema on, a database records whether it is a copy. An earlier one learns that at its upgrade.
+const COPIES_SCHEMA: i64 = 67;
 
 /// SQLSTATEs of a missing privilege or function, and of a read-only server.
 const MAY_NOT_SETTLE: &[&str] = &["42501", "42883", "25006"];
@@ -100,13 +105,13 @@ pub(crate) async fn set_source(
 ) -> Result<String, SourceError> {
     let failed = failed("store the source");
     let installed = super::installed(store.executor()).await.map_err(&failed)?;
-    let is_upgraded = installed.is_some_and(|schema| schema.version >= super::known_version());
+    let is_upgraded = installed.is_some_and(|schema| schema.version >= COPIES_SCHEMA);
 
     let Identity { source: previous, has_moved } = identity(store).await?;
     let (source, is_copy) = match new {
         NewSource::Keep if is_upgraded => return Ok(confirm_original(store, None, by, reason).await?),
         NewSource::Keep => (previous.clone(), false),
-        NewSource::Random => (format!("{:012x}", rand::random::<u64>() >> 16), true),
+        NewSource::Random => (random_source(), true),
         NewSource::Named(name) => (name.to_owned(), has_moved && name != previous),
     };
 
@@ -119,15 +124,7 @@ pub(crate) async fn set_source(
     }
 
     let mut tx = store.begin().await.map_err(&failed)?;
-    let set = sqlx::query_file!("src/schema/sql/source_set.sql", source, by, reason, previous, is_copy);
-    match set.execute(store.within(&mut tx)).await {
-        Ok(stored) if stored.rows_affected() == 1 => {}
-        Ok(_) => return Err(SourceError::InUse),
-        Err(sqlx::Error::Database(error)) if error.constraint() == Some("outbox_identity_source_valid") => {
-            return Err(SourceError::Invalid);
-        }
-        Err(error) => return Err(failed(error).into()),
-    }
+    SourceChange { source: &source, previous: &previous, is_copy, by, reason }.write(store, &mut tx).await?;
 
     // Otherwise the upgrade does this, from the audit entry.
     if is_upgraded {
@@ -136,6 +133,64 @@ pub(crate) async fn set_source(
     }
     tx.commit().await.map_err(failed)?;
     Ok(source)
+}
+
+fn random_source() -> String {
+    format!("{:012x}", rand::random::<u64>() >> 16)
+}
+
+/// A new source, and its entry in the audit log.
+struct SourceChange<'a> {
+    source: &'a str,
+    previous: &'a str,
+    is_copy: bool,
+    by: &'a str,
+    reason: &'a str,
+}
+
+impl SourceChange<'_> {
+    async fn write(self, store: &Store, tx: &mut PgConnection) -> Result<(), SourceError> {
+        let Self { source, previous, is_copy, by, reason } = self;
+        let set = sqlx::query_file!("src/schema/sql/source_set.sql", source, by, reason, previous, is_copy);
+        match set.execute(store.within(tx)).await {
+            Ok(stored) if stored.rows_affected() == 1 => Ok(()),
+            Ok(_) => Err(SourceError::InUse),
+            Err(sqlx::Error::Database(error)) if error.constraint() == Some("outbox_identity_source_valid") => {
+                Err(SourceError::Invalid)
+            }
+            Err(error) => Err(failed("store the source")(error).into()),
+        }
+    }
+}
+
+/// Fails as a change to [`NewSource::Random`] would, by trying that and rolling it back.
+#[cfg(feature = "cli")]
+pub(crate) async fn ensure_renewable(store: &Store) -> Result<(), SourceError> {
+    let failed = failed("store the source");
+    let (previous, source) = (source(store).await?, random_source());
+
+    let mut tx = store.begin().await.map_err(&failed)?;
+    let change = SourceChange { source: &source, previous: &previous, is_copy: true, by: "trial", reason: "trial" };
+    change.write(store, &mut tx).await?;
+    Ok(tx.rollback().await.map_err(failed)?)
+}
+
+/// The messages that are pending, processing or dead.
+#[cfg(feature = "cli")]
+#[derive(Debug, serde::Serialize)]
+pub(crate) struct Unfinished {
+    pub(crate) messages: u64,
+    pub(crate) first_ids: Vec<i64>,
+}
+
+/// It also works before an upgrade.
+#[cfg(feature = "cli")]
+pub(crate) async fn unfinished(store: &Store) -> Result<Unfinished, StoreError> {
+    const MAX_IDS: i64 = 20;
+
+    let query = sqlx::query_file!("src/schema/sql/source_unfinished.sql", MAX_IDS);
+    let row = query.fetch_one(store.executor()).await.map_err(failed("list unfinished messages"))?;
+    Ok(Unfinished { messages: row.messages.unsigned_abs(), first_ids: row.first_ids })
 }
 
 /// Ends the pause of a database that has moved, and returns its source. With `move_within`, the next

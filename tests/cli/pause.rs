@@ -223,6 +223,19 @@ async fn an_upgrade_asks_before_it_changes_anything() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_the_last_release_that_is_declared_before_its_upgrade_refuses_that_queue_too() {
+    let production = Production::new().await;
+    let copy = moved_release(67, &production.queue).await;
+    let used = "INSERT INTO outbox_queue SELECT routes ->> '' FROM outbox_destination";
+    execute(&copy.store().await, used).await;
+
+    production.ok(&copy, "source --renew --reason=rehearsal");
+    production.ok(&copy, "migrate");
+
+    assert_fails(&production.drain(&copy), 1, "belongs to its original");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_copy_that_is_declared_before_its_upgrade_refuses_the_queue_of_its_original() {
     let production = Production::new().await;
     let copy = moved_release(52, &production.queue).await;

@@ -123,7 +123,7 @@ async fn a_renewed_source_stops_the_backfill(handling: Handling) {
     chain.settle("$1").await;
     chain.order(3..=3).await;
     chain.lose_after("ledger", 2).await;
-    chain.billing.ok("source --renew --reason mistake").await;
+    chain.billing.ok("source --renew --schema public --reason mistake").await;
     let restored = chain.restore(BOTH).await;
     assert!(restored.code == 3 && restored.stderr.contains("under source"), "{restored:?}");
     assert_eq!(numbers(&chain.billing, INBOX).await, [1, 2]);

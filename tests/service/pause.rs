@@ -92,9 +92,7 @@ async fn a_declared_copy_does_not_read_the_queue_of_its_original() {
     let (_production, staging, sqs) = with_copy().await;
     let recorder = PrometheusBuilder::new().build_recorder();
     let _local = metrics::set_default_local_recorder(&recorder);
-    for schema in ["public", "ledger"] {
-        assert_has(&staging.run(&format!("source --renew --reason=staging --schema={schema}")), "exit 0");
-    }
+    assert_has(&staging.run("source --renew --reason=staging"), "exit 0");
 
     let running = start(service(&staging, &sqs)).await;
 

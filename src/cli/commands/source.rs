@@ -11,9 +11,13 @@ use crate::cli::options::by::By;
 use crate::cli::output::Output;
 use crate::config::input::values::{Span, name, not_blank};
 use crate::config::options::database::DatabaseArgs;
+use crate::config::system::System;
 use crate::schema::source::NewSource;
 use crate::schema::{self, SchemaError};
+use crate::store::Store;
 use crate::transport::webhook::source_warning;
+
+mod renew;
 
 /// A backup that is taken in this time can confirm itself as the original.
 const LONGEST_EXPECTED_MOVE: Duration = Duration::from_hours(7 * 24);
@@ -22,7 +26,8 @@ const LONGEST_EXPECTED_MOVE: Duration = Duration::from_hours(7 * 24);
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("change").requires("reason")))]
 pub(crate) struct SourceArgs {
-    /// This database is a copy: generate a new source, and leave its queues to the original
+    /// This database is a copy: give each of its outboxes and inboxes a new source, and leave their queues to the
+    /// original; --schema selects one
     #[arg(long, group = "change")]
     renew: bool,
     /// This database is the original: keep its source, and end its pause
@@ -52,8 +57,16 @@ fn move_within(text: &str) -> Result<Duration, String> {
     Ok(duration)
 }
 
+pub(crate) async fn execute(args: SourceArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    if let Some(reason) = args.reason.as_deref().filter(|_| args.renew) {
+        return renew::execute(&args, reason, system, output).await;
+    }
+    let part = system.one_part()?;
+    system.on(part, print(args, &part.database, output)).await
+}
+
 /// Prints the source, after the change if there is one.
-pub(crate) async fn execute(args: SourceArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+async fn print(args: SourceArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let source = match &args.reason {
         Some(reason) => change(&args, reason, database).await?,
         None => schema::source(&database.open().await?).await?,
@@ -64,7 +77,8 @@ pub(crate) async fn execute(args: SourceArgs, database: &DatabaseArgs, output: O
     output.write(&json!({ "source": source }), || source)
 }
 
-async fn change(args: &SourceArgs, reason: &str, database: &DatabaseArgs) -> anyhow::Result<String> {
+/// The database, if its schema allows this change.
+async fn open(args: &SourceArgs, database: &DatabaseArgs) -> anyhow::Result<Store> {
     let store = database.open_unchecked().await?;
     store.check_writable().await?;
     match schema::check_schema(&store).await {
@@ -72,13 +86,17 @@ async fn change(args: &SourceArgs, reason: &str, database: &DatabaseArgs) -> any
         Err(SchemaError::Older { .. }) if args.expect_move.is_none() && !args.share_queues => {}
         checked => checked?,
     }
+    Ok(store)
+}
+
+async fn change(args: &SourceArgs, reason: &str, database: &DatabaseArgs) -> anyhow::Result<String> {
+    let store = open(args, database).await?;
 
     let by = args.by.clone().name();
     let source = match (&args.set, args.expect_move) {
         (Some(name), _) => schema::set_source(&store, NewSource::Named(name), &by, reason).await?,
         (None, Some(duration)) => schema::source::confirm_original(&store, Some(duration), &by, reason).await?,
-        (None, None) if args.keep => schema::set_source(&store, NewSource::Keep, &by, reason).await?,
-        (None, None) => schema::set_source(&store, NewSource::Random, &by, reason).await?,
+        (None, None) => schema::set_source(&store, NewSource::Keep, &by, reason).await?,
     };
     if args.share_queues {
         schema::source::share_queues(&store, &by, reason).await?;
@@ -88,7 +106,6 @@ async fn change(args: &SourceArgs, reason: &str, database: &DatabaseArgs) -> any
     match args.expect_move {
         Some(within) => info!(within = %format_duration(within), "a move will not pause this database"),
         None if args.keep => info!("this database is the original"),
-        None if args.renew => info!("this database is a copy with a new source: restart its processes"),
         None => {}
     }
     Ok(source)
