@@ -961,7 +961,8 @@ CREATE TABLE outbox_schedule (
     inbox_source text NOT NULL,
     lease_version bigint NOT NULL DEFAULT 0,
     lease_until timestamp with time zone NOT NULL DEFAULT now(),
-    progress jsonb
+    progress jsonb,
+    expired_before timestamp with time zone
 );
 
 --- constraint outbox_schedule_pkey on outbox_schedule
@@ -6510,6 +6511,36 @@ AS $function$
                 THEN 'dispatcher:' ELSE 'reader:' END || left(schedule, 100);
 $function$;
 
+--- function outbox_schedules_for_purge(interval)
+CREATE OR REPLACE FUNCTION outbox_schedules_for_purge(retention interval)
+ RETURNS TABLE(inbox_source text, lease_until timestamp with time zone, progress jsonb, expired_before timestamp with time zone)
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    -- Here, current_user is the function's owner.
+    caller CONSTANT name := coalesce(nullif(current_setting('role'), 'none'), session_user);
+BEGIN
+    PERFORM outbox_check_reader();
+
+    IF retention IS NOT NULL THEN
+        IF NOT has_table_privilege(caller, 'outbox', 'DELETE') THEN
+            RAISE EXCEPTION 'permission denied for table outbox' USING ERRCODE = 'insufficient_privilege';
+        END IF;
+        -- A purge waits for nobody. The next one notes what this one skips.
+        UPDATE outbox_schedule AS s SET expired_before = now() - retention
+        WHERE s.key = ANY (ARRAY(SELECT free.key FROM outbox_schedule AS free FOR UPDATE SKIP LOCKED));
+    END IF;
+
+    RETURN QUERY
+    SELECT s.inbox_source, s.lease_until, s.progress, coalesce(now() - retention, s.expired_before)
+    FROM outbox_schedule AS s
+    WHERE s.progress IS NOT NULL
+    ORDER BY s.key;
+END
+$function$;
+
 --- function outbox_server_key()
 CREATE OR REPLACE FUNCTION outbox_server_key()
  RETURNS bigint
@@ -6624,6 +6655,39 @@ AS $function$
                                      WHERE (s.refclassid, s.refobjid, s.deptype) = ('pg_authid'::regclass, r.oid, 'a'))
                      ORDER BY d.datname)) AS used (elsewhere)
     WHERE r.rolname LIKE '%\_dispatcher' AND used.elsewhere <> '{}'
+$function$;
+
+--- function outbox_source_since(text)
+CREATE OR REPLACE FUNCTION outbox_source_since(source_name text)
+ RETURNS timestamp with time zone
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    stored outbox_audit;
+    since timestamptz;
+BEGIN
+    PERFORM outbox_check_reader();
+
+    SELECT a.* INTO stored
+    FROM outbox_audit AS a
+    WHERE a.kind = 'outbox' AND a.name = 'outbox' AND a.action = 'source'
+      AND a.after ->> 'source' = source_name AND a.before ->> 'source' IS DISTINCT FROM source_name
+    -- Plain `a.id` could select a scan of the primary key.
+    ORDER BY a.id + 0
+    LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+
+    since := least(stored.answered_at,
+                   (SELECT min(p.started_at) FROM outbox_source_period AS p WHERE p.source = source_name));
+    IF stored.after ? 'is_copy' OR EXISTS (SELECT FROM outbox_source_period AS p WHERE p.started_at < since) THEN
+        RETURN since;
+    END IF;
+    RETURN NULL;
+END
 $function$;
 
 --- function outbox_split_error(text)
@@ -8370,6 +8434,9 @@ REVOKE EXECUTE ON FUNCTION outbox_save_schedule(text, bigint, jsonb) FROM PUBLIC
 --- revoke EXECUTE on outbox_schedule_key(text)
 REVOKE EXECUTE ON FUNCTION outbox_schedule_key(text) FROM PUBLIC;
 
+--- grant EXECUTE on outbox_schedules_for_purge(interval)
+GRANT EXECUTE ON FUNCTION outbox_schedules_for_purge(interval) TO PUBLIC;
+
 --- grant SELECT on outbox_server
 GRANT SELECT ON outbox_server TO PUBLIC;
 
@@ -8393,6 +8460,9 @@ GRANT EXECUTE ON FUNCTION outbox_shared_roles() TO PUBLIC;
 
 --- grant SELECT on outbox_sleep
 GRANT SELECT ON outbox_sleep TO PUBLIC;
+
+--- grant EXECUTE on outbox_source_since(text)
+GRANT EXECUTE ON FUNCTION outbox_source_since(text) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_split_error(text)
 REVOKE EXECUTE ON FUNCTION outbox_split_error(text) FROM PUBLIC;

@@ -836,6 +836,7 @@ groups:
             {{ $value | humanizeDuration }} old; a purge should have deleted it.
           description: >-
             The purge is failing, or neither --retention nor a scheduled `outbox purge` is active.
+            `outbox status` says if the messages are kept on purpose.
           runbook_url: docs/operations/runbook.md#outboxpurgestopped
           console_url: *overview
 

@@ -853,7 +853,7 @@ tests:
               summary: The oldest done message is 8d 2h 0m 15s old; a purge should have deleted it.
               description: >-
                 The purge is failing, or neither --retention nor a scheduled `outbox purge` is
-                active.
+                active. `outbox status` says if the messages are kept on purpose.
               runbook_url: docs/operations/runbook.md#outboxpurgestopped
               console_url: http://127.0.0.1:9470/
 

@@ -37,6 +37,8 @@ BEGIN
                    (SELECT relowner::regrole FROM pg_class WHERE oid = 'outbox'::regclass));
 END
 $$;
+ALTER TABLE outbox_schedule ADD COLUMN expired_before timestamptz;
+COMMENT ON COLUMN outbox_schedule.expired_before IS 'The last purge was for the messages that were done before this time';
 
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 
@@ -91,6 +93,41 @@ $$;
 
 COMMENT ON FUNCTION outbox_replay_digest IS
     'Internal: what a message has in common with its replays';
+
+-- A consumer knows a message by the source that it was sent under, so it cannot have an earlier one under this name.
+-- The audit log says when the name was first stored. Dispatchers may have used it before that, through `--source`.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_source_since(source_name text) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
+DECLARE
+    stored outbox_audit;
+    since timestamptz;
+BEGIN
+    PERFORM outbox_check_reader();
+
+    SELECT a.* INTO stored
+    FROM outbox_audit AS a
+    WHERE a.kind = 'outbox' AND a.name = 'outbox' AND a.action = 'source'
+      AND a.after ->> 'source' = source_name AND a.before ->> 'source' IS DISTINCT FROM source_name
+    -- Plain `a.id` could select a scan of the primary key.
+    ORDER BY a.id + 0
+    LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+
+    since := least(stored.answered_at,
+                   (SELECT min(p.started_at) FROM outbox_source_period AS p WHERE p.source = source_name));
+    IF stored.after ? 'is_copy' OR EXISTS (SELECT FROM outbox_source_period AS p WHERE p.started_at < since) THEN
+        RETURN since;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_source_since IS
+    'Internal: when this source replaced another one. NULL if no message is known to have been sent under another';
 
 -- The newest start decides, so a release that is rolled back takes its types with it. A type that stays keeps its time.
 --
@@ -748,6 +785,39 @@ $$;
 COMMENT ON FUNCTION outbox_receive_parse IS
     'Reads one record of an SQS event';
 
+-- A purge keeps what a schedule lists as missing or has yet to compare, so every login that may purge must be able
+-- to read the schedules. It passes its retention, from which `outbox status` later tells what was kept. NULL only reads.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_schedules_for_purge(retention interval)
+RETURNS TABLE (inbox_source text, lease_until timestamptz, progress jsonb, expired_before timestamptz)
+LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    -- Here, current_user is the function's owner.
+    caller CONSTANT name := coalesce(nullif(current_setting('role'), 'none'), session_user);
+BEGIN
+    PERFORM outbox_check_reader();
+
+    IF retention IS NOT NULL THEN
+        IF NOT has_table_privilege(caller, 'outbox', 'DELETE') THEN
+            RAISE EXCEPTION 'permission denied for table outbox' USING ERRCODE = 'insufficient_privilege';
+        END IF;
+        -- A purge waits for nobody. The next one notes what this one skips.
+        UPDATE outbox_schedule AS s SET expired_before = now() - retention
+        WHERE s.key = ANY (ARRAY(SELECT free.key FROM outbox_schedule AS free FOR UPDATE SKIP LOCKED));
+    END IF;
+
+    RETURN QUERY
+    SELECT s.inbox_source, s.lease_until, s.progress, coalesce(now() - retention, s.expired_before)
+    FROM outbox_schedule AS s
+    WHERE s.progress IS NOT NULL
+    ORDER BY s.key;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_schedules_for_purge IS
+    'Internal: the progress of each scheduled reconciliation, and which messages have outlived the retention';
+
 -- Each array has one element per message, in arrival order. Those with a default describe what a
 -- broker has done to a message, so a direct route omits them. An external event has passed no broker
 -- and is no copy of an outbox's message, so only its source and id identify it.
@@ -922,7 +992,7 @@ DECLARE
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     created CONSTANT name[] := '{
         outbox_declare_handled_types, outbox_expected_since, outbox_predecessor_sent,
-        outbox_take_over}';
+        outbox_schedules_for_purge, outbox_source_since, outbox_take_over}';
     replaced CONSTANT name[] := '{
         outbox_follow_links, outbox_had_link_digested, outbox_lacks_predecessor, outbox_place,
         outbox_receive_parse, outbox_repaired, outbox_replay_digest, outbox_start_reading,
@@ -944,6 +1014,8 @@ $$;
 
 REVOKE ALL ON FUNCTION outbox_declare_handled_types, outbox_expected_since, outbox_predecessor_sent,
     outbox_take_over FROM PUBLIC;
+
+GRANT EXECUTE ON FUNCTION outbox_schedules_for_purge, outbox_source_since TO PUBLIC;
 
 -- The role dispatcher can have any prefix, so its privilege on outbox_raise_horizon identifies it.
 DO $$

@@ -70,7 +70,7 @@ pub(crate) mod tasks;
 mod wakeup;
 
 pub(crate) use background::maintain;
-pub(crate) use tasks::purge::purge;
+pub(crate) use tasks::purge::{purge, purge_except};
 
 /// Sends an outbox's committed messages to a publisher. Any number can run concurrently.
 #[derive(Debug)]

@@ -12,6 +12,8 @@ pub(crate) mod gates;
 pub(crate) mod inbox;
 #[cfg(feature = "cli")]
 pub(crate) mod resend;
+#[cfg(feature = "cli")]
+pub(crate) mod retention;
 pub(crate) mod sentence;
 pub(crate) mod suggestion;
 pub(crate) mod text;

@@ -53,12 +53,13 @@ pub(crate) use drift::check_drift;
 pub(crate) use drift::fix::fix_drift;
 #[cfg(feature = "console")]
 pub(crate) use install::installation;
+#[cfg(feature = "config-file")]
+pub(crate) use install::wait_for_predecessors;
+pub(crate) use install::waits_for_predecessors;
 pub(crate) use install::{
     check_schema, has_legacy_form, install_roles, migrate, migrate_consumer, migrate_inbox, require_apply,
     require_apply_for,
 };
-#[cfg(feature = "config-file")]
-pub(crate) use install::{wait_for_predecessors, waits_for_predecessors};
 pub(crate) use roles::RoleSet;
 #[cfg(feature = "config-file")]
 pub(crate) use roles::{RoleStanding, extend_roles, responder_statement, standing};

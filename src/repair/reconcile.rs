@@ -41,6 +41,7 @@ mod consumer;
 mod coverage;
 mod discarded;
 mod expectation;
+mod filters;
 mod findings;
 #[cfg(feature = "cli")]
 mod histories;
@@ -53,6 +54,7 @@ pub(crate) mod progress;
 mod report;
 #[cfg(feature = "cli")]
 pub(crate) mod reported;
+pub(crate) mod retention;
 mod scan;
 pub(crate) mod schedule;
 mod scope;
@@ -321,6 +323,9 @@ impl Reconciliation {
     /// Like [`finish`](Self::finish), but records no metrics.
     async fn totals(mut self) -> Result<Totals, ReconcileError> {
         while self.step().await?.is_some() {}
+        if self.sides.scope.requires_known_source {
+            self.tally.ensure_source_is_known(&self.sides.parties)?;
+        }
         let mut totals = self.tally.finish(&self.sides.parties, &self.sides.setting_names)?;
         totals.warnings.extend(self.candidates.unused_filters());
         if self.sides.parties.inbox

@@ -312,6 +312,14 @@ impl<'r> Replica<'r> {
         let is_short_due = timing.short_every.is_some() && progress.short_due_at <= now;
         let short = if is_short_due { Some(self.compare_recent(stores, &mut progress, looked_at).await) } else { None };
 
+        // If this fails, a purge keeps the newly missing messages until the next comparison.
+        if full.is_some() || short.as_ref().is_some_and(Result::is_ok) {
+            match pair.possibly_filtered(stores, &progress).await {
+                Ok(ids) => progress.possibly_filtered = ids,
+                Err(error) => log_failure(&error),
+            }
+        }
+
         // A new server and a full result are saved even if the short comparison has failed.
         if !self.save(producer, &progress).await? {
             return Ok(None);

@@ -138,7 +138,6 @@ pub(crate) async fn require_apply_for(
     change_requirement(store, &schema::inbox::requirement_for(aggregate_types, is_required)).await
 }
 
-#[cfg(feature = "config-file")]
 pub(crate) async fn waits_for_predecessors(store: &Store) -> Result<bool, sqlx::Error> {
     sqlx::query_file_scalar!("src/schema/sql/is_waiting.sql").fetch_one(store.executor()).await
 }

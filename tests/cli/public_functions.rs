@@ -10,7 +10,7 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 /// Each function that PUBLIC may execute after `migrate --roles`, and arguments for it.
 ///
 /// These need a privilege of their caller, or check one.
-const REFUSING: [(&str, &str); 11] = [
+const REFUSING: [(&str, &str); 13] = [
     ("outbox_enqueue_bytes", "'order', 'a', 'e', 'x'"),
     ("outbox_enqueue_text", "'order', 'a', 'e', '1'"),
     ("outbox_held_routes", r#"'{"order": "inbox:a"}'"#),
@@ -20,7 +20,9 @@ const REFUSING: [(&str, &str); 11] = [
     ("outbox_read_refused_gates", ""),
     ("outbox_read_unapplied", "'{1}'"),
     ("outbox_read_unskip_obstacle", "1"),
+    ("outbox_schedules_for_purge", "NULL"),
     ("outbox_set_local", "'statement_timeout', '0'"),
+    ("outbox_source_since", "'shop'"),
     ("outbox_unpurgeable", "'{1}'"),
 ];
 

@@ -305,9 +305,15 @@ async fn a_selected_inbox_is_held_at_its_producers_and_not_in_itself() {
 
 #[test]
 fn check_warns_of_a_purge_before_the_reconciliation() {
-    let file = TempFile::new("service.a.outbox = { retention = '7m', reconcile-every = '1h', route.b = 'inbox:c' }");
-    let ran = Outbox::new().run(&["check", "--json", "--config", file.path()]);
-    assert_has(&ran.stdout, "a.public can purge a lost message before it is reconciled");
+    for (every, is_too_late) in [("7d", false), ("8d", true)] {
+        let file = TempFile::new(format!(
+            "reconcile-short-every = 'off'
+             service.a.outbox = {{ retention = '1h', reconcile-every = '{every}', route.b = 'inbox:c' }}"
+        ));
+        let ran = Outbox::new().run(&["check", "--json", "--config", file.path()]);
+        let has_warning = ran.stdout.contains("a.public can purge a lost message before it is reconciled");
+        assert_eq!(has_warning, is_too_late, "{ran}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,13 +8,13 @@ use crate::running::{OFTEN, Schedule};
 
 mod takeover;
 
-const REPAIR: &str = "--repair --reason lost --yes";
-const QUEUE: &str = "ledger.fifo";
-const TOPIC: &str = "sns:orders.fifo";
+pub(crate) const REPAIR: &str = "--repair --reason lost --yes";
+pub(crate) const QUEUE: &str = "ledger.fifo";
+pub(crate) const TOPIC: &str = "sns:orders.fifo";
 
 /// An inbox that has read its queue for two hours. Each message is an aggregate and an event type. Message N was
 /// sent to `destination` N minutes after one hour ago, and none has arrived.
-async fn having_sent(destination: &str, messages: &[(&str, &str)]) -> Pair {
+pub(crate) async fn having_sent(destination: &str, messages: &[(&str, &str)]) -> Pair {
     let pair = Pair::inbox().await;
     let start = "SELECT outbox_start_reading('ledger.fifo'); UPDATE outbox_reading SET since = now() - interval '2h'";
     sql(&pair.consumer, start).await;
@@ -37,7 +37,7 @@ async fn having_sent(destination: &str, messages: &[(&str, &str)]) -> Pair {
 }
 
 /// Stores these messages with their links, as a receiver does.
-async fn arrive(pair: &Pair, ids: &[i64]) {
+pub(crate) async fn arrive(pair: &Pair, ids: &[i64]) {
     let select = "SELECT id, aggregate_id, event_type,
                          concat_ws(' ', 'shop-' || id, CASE WHEN queue LIKE 'sns:%' THEN 'topic' ELSE 'queue' END, '-',
                                    previous)
@@ -67,7 +67,7 @@ async fn arrive(pair: &Pair, ids: &[i64]) {
 }
 
 /// The producer's ids, by aggregate and in the order in which a handler gets them. A gate is in brackets.
-async fn order(pair: &Pair) -> String {
+pub(crate) async fn order(pair: &Pair) -> String {
     let select = "SELECT concat(string_agg(format(CASE status WHEN 'dead' THEN '[%s]' ELSE '%s' END,
                                                   headers ->> 'outbox:id'), ' ' ORDER BY aggregate_id, id))
                   FROM outbox";

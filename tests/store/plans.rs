@@ -288,7 +288,7 @@ const GUARDS: &[Guard] = &[
     Guard {
         name: "purge",
         sql: include_str!("../../src/dispatcher/sql/purge.sql"),
-        arguments: "60, 500, '0001-01-01', 0",
+        arguments: "60, 500, '0001-01-01', 0, '{1}', now()",
         given: FINISHED,
         leads: "outbox_done",
         others: &["outbox_pkey", "outbox_unfinished", "outbox_guard_pkey", "outbox_replaced_pkey"],

@@ -9,8 +9,10 @@ use crate::cli::progress;
 use crate::config::input::values::Span;
 use crate::config::options::database::DatabaseArgs;
 use crate::dispatcher;
+use crate::display::retention::kept_for_schedules;
 use crate::display::text::{messages, one_line};
 use crate::inspect::behind::{self, Kept};
+use crate::repair::reconcile::retention::{self, KeptForSchedule, Needed};
 
 /// What to delete.
 #[derive(Args, Debug)]
@@ -22,6 +24,9 @@ pub(crate) struct PurgeArgs {
     #[arg(long, value_name = "MESSAGES", default_value_t = 1_000)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000))]
     batch_size: u32,
+    /// Also delete messages that a schedule lists as missing or has yet to compare
+    #[arg(long)]
+    include_missing: bool,
 }
 
 #[derive(Serialize)]
@@ -29,16 +34,24 @@ struct Document {
     purged: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     kept_owed: Option<Kept>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    kept_for_schedules: Vec<KeptForSchedule>,
 }
 
 /// Deletes done messages, batch by batch.
 pub(crate) async fn execute(args: PurgeArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open_to_write().await?;
+    let done_for = args.older_than.0;
+
     let progress = progress::counter("purged");
     let (mut purged, mut from) = (0, None);
     loop {
-        let batch = dispatcher::purge(&store, from, args.batch_size, args.older_than.0)
-            .await
+        let batch = if args.include_missing {
+            dispatcher::purge_except(&store, from, args.batch_size, done_for, &Needed::default()).await
+        } else {
+            dispatcher::purge(&store, from, args.batch_size, done_for).await
+        };
+        let batch = batch
             .with_context(|| format!("purged {} before it failed, run it again for the rest", messages(purged)))?;
         purged += batch.rows;
         progress.set_position(purged);
@@ -48,18 +61,25 @@ pub(crate) async fn execute(args: PurgeArgs, database: &DatabaseArgs, output: Ou
         from = Some(batch.reached);
     }
     progress.finish_and_clear();
-    let kept_owed = behind::kept(&store, args.older_than.0)
-        .await
-        .with_context(|| format!("purged {}, but could not count those that it kept", messages(purged)))?;
-    let document = Document { purged, kept_owed };
+
+    let uncounted = || format!("purged {}, but could not count those that it kept", messages(purged));
+    let kept_owed = behind::kept(&store, done_for).await.with_context(uncounted)?;
+    let kept_for_schedules =
+        if args.include_missing { Vec::new() } else { retention::kept(&store).await.with_context(uncounted)? };
+    let document = Document { purged, kept_owed, kept_for_schedules };
     output.write(&document, || text(&document))
 }
 
-fn text(Document { purged, kept_owed }: &Document) -> String {
-    let purged = format!("purged {}", messages(*purged));
-    let Some(kept) = kept_owed else { return purged };
+fn text(document: &Document) -> String {
+    let mut lines = vec![format!("purged {}", messages(document.purged))];
+    lines.extend(document.kept_owed.as_ref().map(owed_text));
+    lines.extend(kept_for_schedules(&document.kept_for_schedules));
+    lines.join("\n")
+}
+
+fn owed_text(kept: &Kept) -> String {
     let at_least = if kept.is_capped { "at least " } else { "" };
     let count = messages(kept.messages);
     let inboxes = kept.inboxes.iter().map(|inbox| one_line(inbox)).collect::<Vec<_>>().join(", ");
-    format!("{purged}\nkept {at_least}{count}, still owed to {inboxes}: see `outbox status`")
+    format!("kept {at_least}{count}, still owed to {inboxes}: see `outbox status`")
 }

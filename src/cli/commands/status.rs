@@ -28,6 +28,7 @@ use crate::model::target::HoldKind;
 use crate::registry::lease::{RouteConflict, RouteLease};
 use crate::registry::readers::{self, QueueReader, RunObstacle};
 use crate::registry::{InTrouble, WaitsForRoute};
+use crate::repair::reconcile::retention::{self, KeptForSchedule};
 use crate::repair::resend;
 use crate::repair::resend::records::Resend;
 use crate::{display, inbox, inspect, registry, without_inbox};
@@ -64,6 +65,9 @@ struct Document<'a> {
     /// How many skipped messages an inbox has yet to learn of.
     #[serde(skip_serializing_if = "Option::is_none")]
     unsent_notices: Option<NonZeroU64>,
+    /// The expired messages that the last purge has left.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    kept_for_schedules: Vec<KeptForSchedule>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     handlers: Vec<HandlerReport>,
     /// The ten oldest that fail at a handler.
@@ -206,6 +210,7 @@ async fn print(remedies: WaitRemedies, database: &DatabaseArgs, output: Output) 
         inboxes_behind: behind.into_iter().map(InboxReport::new).collect(),
         queue_readers: readers::of_routes(&store, &leases).await?,
         unsent_notices: NonZeroU64::new(readers::unsent_notices(&store).await?),
+        kept_for_schedules: retention::kept(&store).await?,
         handlers: handler_reports(&leases, hot_aggregates.len()),
         hot_aggregates,
         failing_messages: inspect::failing(&store, None).await?,
@@ -249,6 +254,7 @@ fn text(
         inboxes_behind,
         queue_readers,
         unsent_notices,
+        kept_for_schedules,
         handlers,
         failing_messages,
         blocking_sessions,
@@ -323,6 +329,7 @@ fn text(
     }
     parts.extend(queue_readers.iter().map(runs_text));
     parts.extend(unsent_notices.map(notices_text));
+    parts.extend(display::retention::kept_for_schedules(kept_for_schedules));
     if !handlers.is_empty() {
         parts.push(handlers_text(handlers));
     }

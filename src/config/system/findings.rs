@@ -13,6 +13,7 @@ use crate::model::check::{Check, State};
 use crate::model::event_type::unversioned;
 use crate::publisher::Destination;
 use crate::repair::reconcile::progress::FULL_INTERVAL;
+use crate::repair::reconcile::retention::GRACE;
 use crate::runtime::checks::{StartupCause, problems};
 use crate::runtime::overtaking::{self, Way};
 use crate::runtime::start::StartupFailed;
@@ -138,18 +139,17 @@ fn literal_variables(inbox: &Part) -> Vec<Check> {
     findings.map(|finding| Check::new("event types", State::Warning, finding)).collect()
 }
 
-/// A message that is lost and then purged leaves no trace, so each must be reconciled before its purge.
+/// A message that is lost and then purged leaves no trace, and a purge waits only so long for its comparison.
 fn schedule(system: &System, outbox: &Part) -> Option<Check> {
     let ScheduleArgs { every, short_every, older_than, .. } = outbox.options().ok()?;
     let retention = Span::any(outbox.setting("retention").ok()??).ok()?;
     let (interval, key) = match (every, short_every.0) {
-        (Some(every), _) => (every.0, "reconcile-every"),
-        _ if !system.is_reconciled(outbox) => return None,
-        (None, Some(short_every)) => (short_every, "reconcile-older-than"),
-        (None, None) => (FULL_INTERVAL, "reconcile-every"),
+        (None, _) if !system.is_reconciled(outbox) => return None,
+        (_, Some(short_every)) => (short_every, "reconcile-older-than"),
+        (every, None) => (every.map_or(FULL_INTERVAL, |every| every.0), "reconcile-every"),
     };
 
-    (interval.saturating_add(older_than.0) >= retention.0).then(|| {
+    (interval.saturating_add(older_than.0) >= retention.0.saturating_add(GRACE)).then(|| {
         let name = outbox.name();
         let finding =
             format!("{name} can purge a lost message before it is reconciled: raise `retention`, or lower `{key}`");

@@ -4,13 +4,15 @@
 --
 -- A position, because a scan from the front steps over the index entries of everything deleted since the last vacuum.
 --
+-- Schedules still need the rows $5, and those done since $6 unless that is NULL. The scan ends there, so those cost nothing.
+--
 -- A row that overtook an earlier one of its aggregate stays until that is finished: overtaken.sql refuses a retry by it (P2).
 -- That is the head check of claim.sql, and hardly ever finds one.
 WITH old AS MATERIALIZED (
     SELECT o.id, o.aggregate_id, o.done_at
     FROM outbox AS o
     WHERE o.status = 'done'
-      AND o.done_at < now() - make_interval(secs => $1::double precision)
+      AND o.done_at < least(now() - make_interval(secs => $1::double precision), $6::timestamptz)
       AND (o.done_at, o.id) > ($3::timestamptz, $4::bigint)
     ORDER BY o.done_at, o.id
     LIMIT $2::bigint
@@ -18,7 +20,7 @@ WITH old AS MATERIALIZED (
     -- A lock is a write, so the rows that every pass keeps are left out first (P10, P12).
     SELECT d.id, d.done_at
     FROM old AS d
-    WHERE d.id NOT IN (SELECT unnest(outbox_unpurgeable(ARRAY(SELECT d.id FROM old AS d))))
+    WHERE d.id NOT IN (SELECT unnest(outbox_unpurgeable(ARRAY(SELECT d.id FROM old AS d)) || $5::bigint[]))
       AND NOT EXISTS (
           SELECT FROM (
               SELECT FROM outbox AS prev

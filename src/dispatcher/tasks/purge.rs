@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Task;
 use crate::inbox;
+use crate::repair::reconcile::retention::{self, Needed};
 use crate::repair::resend;
 use crate::store::{Position, Store, StoreError, failed};
 use crate::telemetry::metrics;
@@ -83,19 +84,38 @@ pub struct Purged {
 /// Deletes up to `limit` rows that have been done for `done_for`, and then the expired records of an
 /// inbox and of resends. Waits for no lock.
 ///
-/// It keeps a row that overtook an unfinished one, and one that an inbox's handler has not applied.
+/// It keeps a row that overtook an unfinished one, one that an inbox's handler has not applied, and those that a
+/// [schedule needs](retention).
 pub(crate) async fn purge(
     store: &Store,
     from: Option<Position>,
     limit: u32,
     done_for: Duration,
 ) -> Result<Purged, StoreError> {
+    let needed = retention::needed(store, done_for).await?;
+    purge_except(store, from, limit, done_for, &needed).await
+}
+
+/// Like [`purge`], but the caller says what to leave for schedules.
+pub(crate) async fn purge_except(
+    store: &Store,
+    from: Option<Position>,
+    limit: u32,
+    done_for: Duration,
+    needed: &Needed,
+) -> Result<Purged, StoreError> {
     let from = from.unwrap_or(Position::FRONT);
-    let row =
-        sqlx::query_file!("src/dispatcher/sql/purge.sql", done_for.as_secs_f64(), i64::from(limit), from.at, from.id)
-            .fetch_one(store.executor())
-            .await
-            .map_err(failed("purge"))?;
+    let query = sqlx::query_file!(
+        "src/dispatcher/sql/purge.sql",
+        done_for.as_secs_f64(),
+        i64::from(limit),
+        from.at,
+        from.id,
+        &needed.missing,
+        needed.uncompared_since
+    );
+    let row = query.fetch_one(store.executor()).await.map_err(failed("purge"))?;
+
     let rows = row.purged.len();
     if rows > 0 {
         count_purged(store, rows).await;

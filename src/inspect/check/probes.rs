@@ -377,7 +377,8 @@ fn resend() -> Vec<Probe> {
 
 fn purge() -> Vec<Probe> {
     vec![
-        run("purge", query_file!("src/dispatcher/sql/purge.sql", 0.0, 0, EPOCH, 0)),
+        run("purge", query_file!("src/dispatcher/sql/purge.sql", 0.0, 0, EPOCH, 0, NO_IDS, EPOCH)),
+        run("read schedules", query_file!("src/repair/reconcile/sql/schedules_for_purge.sql", None::<f64>)),
         explain("count purged rows", query_file!("src/dispatcher/sql/purge_count.sql", 0)),
         run("purge records", query_file!("src/inbox/sql/purge.sql", 0.0, 0)),
         run("purge resends", query_file!("src/repair/resend/sql/purge.sql", 0.0, 0)),

@@ -136,6 +136,8 @@ impl Candidates {
         let obeys = !sides.scope.includes_excluded;
         if absence == Some(Absence::Abandoned) {
             Some(Reason::Abandoned)
+        } else if absence.is_none() && message.done_at < sides.source_since {
+            Some(Reason::FormerSource)
         } else if !sides.subscription.takes(&message.event_type) {
             Some(Reason::Filtered)
         } else if obeys && self.past_discards.is_acknowledged(message) {

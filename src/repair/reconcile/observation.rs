@@ -44,7 +44,8 @@ pub(crate) enum MessageStanding<'a> {
 }
 
 impl<'a> Observation<'a> {
-    /// `None` if the message was skipped or given up, only the consumer has it, or its records cannot tell.
+    /// `None` if the message was skipped, given up or sent under a former source, only the consumer has it, or its
+    /// records cannot tell.
     pub(super) fn of(candidate: &'a Candidate, lookup: &'a Lookup) -> Option<Self> {
         let is_excluded = matches!(
             candidate.excuse,
@@ -53,6 +54,7 @@ impl<'a> Observation<'a> {
         let standing = match (candidate.origin, lookup.state) {
             (_, State::Expired | State::LegacyMark) => return None,
             (_, State::Absent | State::Overtaken) if candidate.excuse == Some(Reason::Abandoned) => return None,
+            (_, State::Absent | State::Overtaken) if candidate.excuse == Some(Reason::FormerSource) => return None,
             (_, State::Absent | State::Overtaken) if is_excluded => MessageStanding::Excluded,
             (Origin::Older, State::Absent | State::Overtaken) => {
                 (candidate.excuse.is_none() && lookup.other_source.is_none()).then_some(MessageStanding::OlderAbsent)?

@@ -194,6 +194,7 @@ impl Pair {
             Reason::Excluded,
             Reason::Abandoned,
             Reason::TakenOver,
+            Reason::FormerSource,
             Reason::Owed,
             Reason::Unsent,
             Reason::Skipped,

@@ -149,6 +149,12 @@ pub(super) async fn sent_late(store: &Store, ids: &[MessageId]) -> Result<Vec<Me
     query.fetch_all(server::read_only(store)).await.map_err(failed("look up overtaken messages"))
 }
 
+/// When this source replaced another one, if it has.
+pub(super) async fn source_since(store: &Store, source: &str) -> Result<Option<DateTime<Utc>>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/repair/reconcile/sql/source_since.sql", source);
+    query.fetch_one(server::read_only(store)).await.map_err(failed("read the history of the source"))
+}
+
 /// `None` if no message was ever purged.
 pub(super) async fn purged_below(store: &Store) -> Result<Option<PurgeBound>, StoreError> {
     let query = sqlx::query_file_as!(PurgeBound, "src/repair/reconcile/sql/purged_below.sql");

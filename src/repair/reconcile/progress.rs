@@ -15,6 +15,7 @@
 //!
 //! All times are by the producer's clock.
 
+use std::collections::BTreeSet;
 use std::mem::take;
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ use super::findings::{Differing, Findings, KINDS};
 use super::producer::SendPosition;
 use super::report::Kind;
 use super::selection::{COMMIT_MARGIN, ComparedMessages};
+use crate::message::MessageId;
 use crate::model::moment::Moment;
 
 /// The default interval of full comparisons.
@@ -81,6 +83,9 @@ pub(crate) struct Progress {
     /// has decided against those messages, so a repair stores them.
     #[serde(default)]
     pub(crate) first_run_at: Option<DateTime<Utc>>,
+    /// The missing messages that a topic's filter may have excluded. A purge does not keep them.
+    #[serde(default)]
+    pub(crate) possibly_filtered: BTreeSet<MessageId>,
 }
 
 /// What the metrics say of the last full comparison.
@@ -129,12 +134,32 @@ impl Progress {
             inbox_place: None,
             coverage: None,
             first_run_at: None,
+            possibly_filtered: BTreeSet::new(),
         }
     }
 
     /// What the next short comparison reads.
     pub(super) fn selection(&self) -> ComparedMessages {
         ComparedMessages { listed: self.findings.listed(), sent_after: self.compared_until }
+    }
+
+    pub(super) fn listed_missing(&self) -> impl Iterator<Item = SendPosition> {
+        self.findings.of(Kind::Missing).into_iter().flat_map(|missing| missing.listed.iter().copied())
+    }
+
+    /// The listed missing messages that no filter explains.
+    pub(super) fn lost(&self) -> impl Iterator<Item = SendPosition> {
+        self.listed_missing().filter(|SendPosition(_, id)| !self.possibly_filtered.contains(id))
+    }
+
+    /// From when on a sent message may be missing without being listed. `None` if that holds for any message, as
+    /// before the first full comparison, or after a new server.
+    pub(super) fn uncompared_since(&self) -> Option<DateTime<Utc>> {
+        let has_compared_all = self.last_full.is_some() && self.settled_at.is_none();
+        let fixed_start = self.coverage.as_ref().and_then(|coverage| coverage.since);
+
+        // `None` is the lowest. The schedule will never compare what precedes its start.
+        has_compared_all.then_some(self.compared_until.0).max(self.first_run_at).max(fixed_start)
     }
 
     /// The messages that are counted as missing, and those that were not compared yet.

@@ -117,6 +117,8 @@ pub enum Reason {
     Abandoned,
     /// The inbox lacks it, and has taken its queue over from an earlier consumer since it was sent.
     TakenOver,
+    /// It was sent before the outbox got this source, as in a copy of a database.
+    FormerSource,
 }
 
 impl std::fmt::Display for Reason {
@@ -137,6 +139,7 @@ impl std::fmt::Display for Reason {
             Self::Excluded => "excluded by a fixed `reconcile-since`, or by an earlier repair",
             Self::Abandoned => "given up by an operator, who has ended the wait",
             Self::TakenOver => "sent before the inbox took their queue over",
+            Self::FormerSource => "sent under a former source",
         })
     }
 }

@@ -30,6 +30,8 @@ pub struct Scope {
     pub(crate) excluded_before: Option<DateTime<Utc>>,
     /// Overrides that, a takeover, the acknowledged discards, and the exclusions of earlier repairs.
     pub(crate) includes_excluded: bool,
+    /// After a restore, messages are sent again. That is safe only under the source that the consumer knows.
+    pub(crate) requires_known_source: bool,
 }
 
 impl Default for Scope {
@@ -44,6 +46,7 @@ impl Default for Scope {
             older_than: Duration::from_mins(5),
             excluded_before: None,
             includes_excluded: false,
+            requires_known_source: false,
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use chrono::{DateTime, Utc};
+
 use super::ReconcileError::{self, Consumer, Mismatch, Producer};
 use super::consumer::{Subject, Table};
 use super::expectation::{Description, Expectation};
@@ -51,6 +53,8 @@ pub(super) struct Sides {
     pub(super) first_reads: FirstReads,
     pub(super) subject: Subject,
     pub(super) parties: Parties,
+    /// Set if earlier messages were sent under another source.
+    pub(super) source_since: Option<DateTime<Utc>>,
     pub(super) at_producer: Period,
     pub(super) at_consumer: Period,
     pub(super) is_producer_standby: bool,
@@ -108,6 +112,7 @@ impl Sides {
         let first_reads =
             if subject.can_wait { FirstReads::read(&consumer).await.map_err(Consumer)? } else { FirstReads::default() };
         Ok(Self {
+            source_since: super::producer::source_since(&producer, &subject.source).await.map_err(Producer)?,
             subject,
             first_reads,
             at_producer: scope.period(ours.now),

@@ -18,6 +18,8 @@ pub(super) struct Tally {
     pub(super) awaited: u64,
     /// Missing messages that are recorded under another source, and the first such source.
     under_other_source: Option<(u64, String)>,
+    /// The source under which the consumer has messages from before the outbox got its present one.
+    former_source: Option<String>,
     /// Messages that were skipped after an unconfirmed send, and the first of them.
     skipped_but_received: Option<(u64, MessageId)>,
 }
@@ -51,6 +53,9 @@ impl Tally {
 
             let excuse = excuse.filter(|_| !is_awaited && origin != Origin::Older);
             if let (Some(reason), State::Absent | State::Overtaken) = (excuse, state) {
+                if reason == Reason::FormerSource {
+                    self.former_source = self.former_source.take().or(other_source);
+                }
                 self.totals.pass_over(reason);
                 continue;
             }
@@ -88,6 +93,15 @@ impl Tally {
             }
         }
         kind
+    }
+
+    /// Fails if the consumer knows this outbox only under the source that it had before.
+    pub(super) fn ensure_source_is_known(&self, Parties { source, .. }: &Parties) -> Result<(), ReconcileError> {
+        let Some(former) = self.former_source.as_ref().filter(|_| !self.has_records) else { return Ok(()) };
+        Err(ReconcileError::Mismatch(format!(
+            "the consumer has this outbox's messages only under source {former:?} instead of {source:?}, so it would \
+             apply a repeated one twice: if the source was changed by mistake, set it back with `source --set`"
+        )))
     }
 
     pub(super) fn finish(self, parties: &Parties, names: &SettingNames) -> Result<Totals, ReconcileError> {

@@ -117,6 +117,7 @@ impl Link {
             older_than: Duration::ZERO,
             excluded_before: self.excluded_before,
             includes_excluded: self.overrides.includes_excluded,
+            requires_known_source: !self.is_repair(),
             ..Scope::default()
         };
         let description = Description {

@@ -96,7 +96,8 @@ impl Statement {
 
     /// Deletes what is done, from the front.
     pub(crate) fn purge(limit: i64) -> Self {
-        Self::new(PURGE).with(0.0).with(limit).with(chrono::DateTime::UNIX_EPOCH).with(0_i64)
+        let from_the_front = Self::new(PURGE).with(0.0).with(limit).with(chrono::DateTime::UNIX_EPOCH).with(0_i64);
+        from_the_front.with(Vec::<i64>::new()).with(None::<chrono::DateTime<chrono::Utc>>)
     }
 
     pub(crate) fn sweep(limit: i64) -> Self {
