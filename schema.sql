@@ -538,7 +538,8 @@ CREATE TABLE outbox_identity (
     former_role_prefixes text[] NOT NULL DEFAULT '{}'::text[],
     awaits_unread boolean NOT NULL DEFAULT true,
     taken_over_queues text[] NOT NULL DEFAULT '{}'::text[],
-    ignored_event_types text[] NOT NULL DEFAULT '{}'::text[]
+    ignored_event_types text[] NOT NULL DEFAULT '{}'::text[],
+    had_receivers_at timestamp with time zone
 );
 
 --- constraint outbox_identity_one_row on outbox_identity
@@ -4078,6 +4079,44 @@ BEGIN
 END
 $function$;
 
+--- function outbox_leave_out(text, text, text[], bigint[], text[])
+CREATE OR REPLACE FUNCTION outbox_leave_out(server_key text, sender text, aggregate_ids text[], outbox_ids bigint[], discarded_types text[])
+ RETURNS bigint
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    awaited bigint;
+    noted_ids bigint[];
+BEGIN
+    IF server_key IS DISTINCT FROM outbox_inbox_key() THEN
+        RETURN NULL;
+    END IF;
+
+    -- This also locks the aggregates, so none of these messages can arrive or become awaited from here on.
+    awaited := outbox_exclude(sender, aggregate_ids, outbox_ids);
+
+    WITH noted AS (
+        INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state)
+        SELECT m.aggregate_id, sender, m.outbox_id, CASE WHEN m.event_type IS NULL THEN 'excluded' ELSE 'discarded' END
+        FROM unnest(aggregate_ids, outbox_ids, discarded_types) AS m (aggregate_id, outbox_id, event_type)
+        WHERE NOT EXISTS (SELECT FROM outbox_received AS r
+                          WHERE (r.aggregate_id, r.source, r.outbox_id) = (m.aggregate_id, sender, m.outbox_id))
+        ON CONFLICT DO NOTHING
+        RETURNING outbox_id)
+    SELECT ARRAY(TABLE noted) INTO noted_ids;
+
+    PERFORM outbox_store_discards(ARRAY(
+        SELECT m.event_type FROM unnest(outbox_ids, discarded_types) AS m (outbox_id, event_type)
+        WHERE m.outbox_id = ANY (noted_ids) AND m.event_type IS NOT NULL));
+    RETURN awaited + cardinality(noted_ids);
+END
+$function$;
+
 --- function outbox_leave_route(integer, text)
 CREATE OR REPLACE FUNCTION outbox_leave_route(consumer integer, type_name text)
  RETURNS void
@@ -5504,6 +5543,13 @@ DECLARE
     holder text;
     route record;
 BEGIN
+    -- A lease leaves no trace, so only this tells an inbox whose receivers are down from one that needs none.
+    IF NEW.source_queue IS NOT NULL THEN
+        UPDATE outbox_identity SET had_receivers_at = now()
+        WHERE one = (SELECT i.one FROM outbox_identity AS i
+                     WHERE (i.had_receivers_at > now() - interval '1 day') IS NOT TRUE FOR UPDATE SKIP LOCKED);
+    END IF;
+
     IF inboxes = '{}' AND NOT EXISTS (SELECT FROM outbox_direct_consumer) THEN
         RETURN NULL;
     END IF;
@@ -8199,6 +8245,9 @@ REVOKE EXECUTE ON FUNCTION outbox_last_tried(text, text, bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_lease_schedule(text, text, bigint, interval)
 REVOKE EXECUTE ON FUNCTION outbox_lease_schedule(text, text, bigint, interval) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_leave_out(text, text, text[], bigint[], text[])
+REVOKE EXECUTE ON FUNCTION outbox_leave_out(text, text, text[], bigint[], text[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_leave_route(integer, text)
 REVOKE EXECUTE ON FUNCTION outbox_leave_route(integer, text) FROM PUBLIC;

@@ -39,6 +39,9 @@ END
 $$;
 ALTER TABLE outbox_schedule ADD COLUMN expired_before timestamptz;
 COMMENT ON COLUMN outbox_schedule.expired_before IS 'The last purge was for the messages that were done before this time';
+ALTER TABLE outbox_identity ADD COLUMN had_receivers_at timestamptz;
+COMMENT ON COLUMN outbox_identity.had_receivers_at IS
+    'When this inbox last had a receiver with a route lease, to within a day. NULL if it never had one';
 
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 
@@ -93,6 +96,88 @@ $$;
 
 COMMENT ON FUNCTION outbox_replay_digest IS
     'Internal: what a message has in common with its replays';
+
+-- It runs with every route lease, before its dispatcher claims. Every change of the record takes the same
+-- table lock, which readers do not wait for.
+--
+-- That lock also decides between conflicting leases: the second is refused, so the record follows only
+-- the winner (P12). Merely ignoring it would not do, since the first might then withdraw, and leave the
+-- second to send by routes that are not recorded.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_record_routes() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    inboxes CONSTANT text[] := ARRAY(SELECT r.inbox FROM outbox_route_inboxes(NEW.routes) AS r);
+    has_lost_types CONSTANT boolean := NEW.routes @? '$.* ? (@ == null)';
+    holder text;
+    route record;
+BEGIN
+    -- A lease leaves no trace, so only this tells an inbox whose receivers are down from one that needs none.
+    IF NEW.source_queue IS NOT NULL THEN
+        UPDATE outbox_identity SET had_receivers_at = now()
+        WHERE one = (SELECT i.one FROM outbox_identity AS i
+                     WHERE (i.had_receivers_at > now() - interval '1 day') IS NOT TRUE FOR UPDATE SKIP LOCKED);
+    END IF;
+
+    IF inboxes = '{}' AND NOT EXISTS (SELECT FROM outbox_direct_consumer) THEN
+        RETURN NULL;
+    END IF;
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+
+    -- The rule of registry::agreement. The key '' is the default, and null means that a type is not sent.
+    SELECT min(d.reported_by) INTO holder
+    FROM outbox_destination AS d
+    CROSS JOIN jsonb_object_keys(d.routes || NEW.routes) AS t (name)
+    WHERE d.kind = 'dispatcher' AND d.name <> NEW.name AND d.routes_until > now()
+      AND coalesce(d.routes -> t.name, d.routes -> '') #>> '{}'
+          <> coalesce(NEW.routes -> t.name, NEW.routes -> '') #>> '{}';
+    IF holder IS NOT NULL THEN
+        RAISE EXCEPTION 'dispatcher % has leased a conflicting route first: stop the dispatchers that '
+            'have the wrong route', holder USING ERRCODE = 'object_in_use';
+    END IF;
+
+    -- A route that is rolled back has a consumer's former name in its place. As a new consumer, the same
+    -- inbox would get messages despite its hold, and ahead of those that it is owed.
+    UPDATE outbox_direct_consumer AS c SET next_name = c.former_name
+    WHERE c.former_name = ANY (inboxes) AND c.inbox <> ALL (inboxes)
+      AND NOT EXISTS (SELECT FROM outbox_direct_consumer AS other WHERE other.inbox = c.former_name)
+      AND EXISTS (SELECT FROM outbox_direct_route AS r
+                  WHERE r.consumer_id = c.id AND outbox_route_reaches(NEW.routes, r.aggregate_type, c.former_name));
+    PERFORM outbox_complete_rename(c.id)
+    FROM outbox_direct_consumer AS c
+    WHERE c.next_name = ANY (inboxes) AND c.inbox <> ALL (inboxes);
+
+    FOR route IN
+        SELECT r.consumer_id, r.aggregate_type, r.is_routed
+        FROM outbox_direct_route AS r
+        JOIN outbox_direct_consumer AS c ON c.id = r.consumer_id
+        WHERE r.is_routed <> outbox_route_reaches(NEW.routes, r.aggregate_type, c.inbox)
+        ORDER BY c.inbox
+    LOOP
+        IF route.is_routed THEN
+            PERFORM outbox_leave_route(route.consumer_id, route.aggregate_type);
+        -- A consumer of all types is not on their route while another dispatcher sends some elsewhere.
+        ELSIF route.aggregate_type <> '' OR NOT has_lost_types THEN
+            UPDATE outbox_direct_route AS r SET is_routed = true
+            WHERE (r.consumer_id, r.aggregate_type) = (route.consumer_id, route.aggregate_type);
+        END IF;
+    END LOOP;
+
+    INSERT INTO outbox_direct_consumer (inbox)
+    SELECT unnest(inboxes) COLLATE "C" EXCEPT SELECT c.inbox FROM outbox_direct_consumer AS c;
+    INSERT INTO outbox_direct_route (consumer_id, aggregate_type, since, is_routed)
+    SELECT c.id, leased.aggregate_type, now(), true
+    FROM outbox_route_inboxes(NEW.routes) AS leased
+    JOIN outbox_direct_consumer AS c ON c.inbox = leased.inbox
+    WHERE NOT EXISTS (SELECT FROM outbox_direct_route AS r
+                      WHERE r.consumer_id = c.id AND r.aggregate_type = '' AND r.is_routed)
+    ON CONFLICT DO NOTHING;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_record_routes IS
+    'Internal: keeps the record of consumers in step with the routes that dispatchers lease';
 
 -- A consumer knows a message by the source that it was sent under, so it cannot have an earlier one under this name.
 -- The audit log says when the name was first stored. Dispatchers may have used it before that, through `--source`.
@@ -376,6 +461,48 @@ $$;
 
 COMMENT ON FUNCTION outbox_lacks_predecessor IS
     'Internal: whether a new message names a predecessor that should have arrived, and has not';
+
+-- A successor names its predecessor, so the inbox needs a note of each message that a repair does not store. Without
+-- one, the aggregate would wait at its next message. As for outbox_exclude, the caller first stores the lost ones.
+--
+-- `discarded_types` has the unversioned type of each message that the inbox would have discarded, and NULL for any
+-- other. The result is NULL, and nothing has changed, if the inbox's key is no longer `server_key`.
+--
+-- Execute: receiver
+CREATE OR REPLACE FUNCTION outbox_leave_out(
+    server_key text, sender text, aggregate_ids text[], outbox_ids bigint[], discarded_types text[])
+RETURNS bigint
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+DECLARE
+    awaited bigint;
+    noted_ids bigint[];
+BEGIN
+    IF server_key IS DISTINCT FROM outbox_inbox_key() THEN
+        RETURN NULL;
+    END IF;
+
+    -- This also locks the aggregates, so none of these messages can arrive or become awaited from here on.
+    awaited := outbox_exclude(sender, aggregate_ids, outbox_ids);
+
+    WITH noted AS (
+        INSERT INTO outbox_absent (aggregate_id, source, outbox_id, state)
+        SELECT m.aggregate_id, sender, m.outbox_id, CASE WHEN m.event_type IS NULL THEN 'excluded' ELSE 'discarded' END
+        FROM unnest(aggregate_ids, outbox_ids, discarded_types) AS m (aggregate_id, outbox_id, event_type)
+        WHERE NOT EXISTS (SELECT FROM outbox_received AS r
+                          WHERE (r.aggregate_id, r.source, r.outbox_id) = (m.aggregate_id, sender, m.outbox_id))
+        ON CONFLICT DO NOTHING
+        RETURNING outbox_id)
+    SELECT ARRAY(TABLE noted) INTO noted_ids;
+
+    PERFORM outbox_store_discards(ARRAY(
+        SELECT m.event_type FROM unnest(outbox_ids, discarded_types) AS m (outbox_id, event_type)
+        WHERE m.outbox_id = ANY (noted_ids) AND m.event_type IS NOT NULL));
+    RETURN awaited + cardinality(noted_ids);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_leave_out IS
+    'For a repair: notes that the inbox goes on without these messages, and returns how many of them were open';
 
 -- This function ends an aggregate's wait once it lacks nothing. It puts the late messages before their untried
 -- successors, all at once, since placing each on its arrival would move those again and again.
@@ -991,12 +1118,12 @@ DECLARE
     schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     created CONSTANT name[] := '{
-        outbox_declare_handled_types, outbox_expected_since, outbox_predecessor_sent,
-        outbox_schedules_for_purge, outbox_source_since, outbox_take_over}';
+        outbox_declare_handled_types, outbox_expected_since, outbox_leave_out,
+        outbox_predecessor_sent, outbox_schedules_for_purge, outbox_source_since, outbox_take_over}';
     replaced CONSTANT name[] := '{
         outbox_follow_links, outbox_had_link_digested, outbox_lacks_predecessor, outbox_place,
-        outbox_receive_parse, outbox_repaired, outbox_replay_digest, outbox_start_reading,
-        outbox_store}';
+        outbox_receive_parse, outbox_record_routes, outbox_repaired, outbox_replay_digest,
+        outbox_start_reading, outbox_store}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP
@@ -1012,8 +1139,8 @@ BEGIN
 END
 $$;
 
-REVOKE ALL ON FUNCTION outbox_declare_handled_types, outbox_expected_since, outbox_predecessor_sent,
-    outbox_take_over FROM PUBLIC;
+REVOKE ALL ON FUNCTION outbox_declare_handled_types, outbox_expected_since, outbox_leave_out,
+    outbox_predecessor_sent, outbox_take_over FROM PUBLIC;
 
 GRANT EXECUTE ON FUNCTION outbox_schedules_for_purge, outbox_source_since TO PUBLIC;
 
@@ -1041,6 +1168,20 @@ BEGIN
         WHERE p.oid = 'outbox_erase'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
         EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_take_over TO %s', grantee);
+    END LOOP;
+END
+$$;
+
+-- The role receiver can have any prefix, so its privilege on outbox_receive identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_receive'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_leave_out TO %s', grantee);
     END LOOP;
 END
 $$;

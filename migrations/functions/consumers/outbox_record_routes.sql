@@ -13,6 +13,13 @@ DECLARE
     holder text;
     route record;
 BEGIN
+    -- A lease leaves no trace, so only this tells an inbox whose receivers are down from one that needs none.
+    IF NEW.source_queue IS NOT NULL THEN
+        UPDATE outbox_identity SET had_receivers_at = now()
+        WHERE one = (SELECT i.one FROM outbox_identity AS i
+                     WHERE (i.had_receivers_at > now() - interval '1 day') IS NOT TRUE FOR UPDATE SKIP LOCKED);
+    END IF;
+
     IF inboxes = '{}' AND NOT EXISTS (SELECT FROM outbox_direct_consumer) THEN
         RETURN NULL;
     END IF;

@@ -18,7 +18,7 @@ $$;
 
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 GRANT EXECUTE ON FUNCTION outbox_admit, outbox_advance_positions, outbox_approve_watermark,
-    outbox_begin_restore, outbox_exclude, outbox_lacking, outbox_read_watermark, outbox_receive,
-    outbox_receive_event, outbox_receive_unhandled_event, outbox_start_reading, outbox_store,
-    outbox_write_watermark TO outbox_receiver;
+    outbox_begin_restore, outbox_exclude, outbox_lacking, outbox_leave_out, outbox_read_watermark,
+    outbox_receive, outbox_receive_event, outbox_receive_unhandled_event, outbox_start_reading,
+    outbox_store, outbox_write_watermark TO outbox_receiver;
 GRANT EXECUTE ON FUNCTION outbox_apply TO outbox_handler;
