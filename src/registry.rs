@@ -15,6 +15,7 @@ pub(crate) mod consumers;
 pub(crate) mod identity;
 pub(crate) mod lease;
 pub(crate) mod readers;
+pub(crate) mod receivers;
 pub(crate) mod services;
 pub(crate) mod shared_inbox;
 

@@ -68,7 +68,10 @@ impl Link<'_> {
         let destinations: BTreeSet<_> = self.destinations.iter().map(label).collect();
         let aggregate_types: BTreeSet<_> = self.aggregate_types.iter().cloned().collect();
         let is_resolved = !destinations.iter().chain(&aggregate_types).any(|name| name.contains("${"));
-        is_resolved.then_some(FileLink { destinations, aggregate_types })
+
+        let topic_arns = self.outbox.destinations().filter(|name| Kind::Sns.matches(name)).map(str::to_owned).collect();
+        let queues = self.inbox.inbox.iter().flat_map(|inbox| &inbox.queues).map(|url| label(&url.as_str())).collect();
+        is_resolved.then_some(FileLink { destinations, aggregate_types, topic_arns, queues })
     }
 }
 

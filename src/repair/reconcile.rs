@@ -152,6 +152,13 @@ impl Reconciliation {
         self
     }
 
+    /// Also looks up the discarded messages of which the inbox has no note. The differences stay the same.
+    #[cfg(feature = "cli")]
+    pub(crate) const fn observing_discards(mut self) -> Self {
+        self.candidates.keeps_discards = true;
+        self
+    }
+
     #[cfg(feature = "cli")]
     pub(crate) const fn past_discards(&self) -> &PastDiscards {
         &self.candidates.past_discards

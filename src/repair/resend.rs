@@ -15,6 +15,8 @@ mod items;
 mod lease;
 mod publish;
 pub(crate) mod records;
+#[cfg(feature = "cli")]
+pub(crate) mod reopen;
 mod run;
 mod scan;
 

@@ -25,11 +25,14 @@ mod decisions;
 mod discards;
 mod error;
 mod exclusions;
+mod fence;
+mod gates;
 mod healing;
 mod incomplete;
 mod link;
 mod local;
 mod peers;
+mod placement;
 mod repair;
 mod report;
 mod reported;
@@ -37,6 +40,7 @@ mod request;
 mod shards;
 mod survey;
 mod syntax;
+mod topic_filters;
 mod waits;
 
 pub(crate) use decisions::restore_advice;
@@ -100,6 +104,8 @@ impl Restore {
         observe: impl FnMut(&Resend, Option<&Wait>),
         count_paid: impl FnMut(u64),
     ) -> Result<Report, RestoreError> {
+        self.ensure_same_servers().await?;
+
         // First, since a backfill makes handlers enqueue.
         let mut notes = Vec::new();
         for local in &mut self.locals {
@@ -111,6 +117,7 @@ impl Restore {
         Box::pin(self.backfill(mandate, stop, observe, count_paid)).await?;
 
         let mut report = self.conclude(stop).await?;
+        self.ensure_same_servers().await?;
         for (local, _) in self.locals.iter().zip(&report.schemas).filter(|(_, it)| it.is_backfilled != Some(false)) {
             local.note_return_of_messages(DateTime::UNIX_EPOCH).await?;
         }
@@ -125,6 +132,13 @@ impl Restore {
         for store in self.locals.iter().map(|local| &local.store).chain(producers).chain(consumers) {
             store.close().await;
         }
+    }
+
+    async fn ensure_same_servers(&self) -> Result<(), RestoreError> {
+        for local in &self.locals {
+            local.ensure_same_server().await?;
+        }
+        Ok(())
     }
 
     fn of(&self, inbox: usize) -> impl Iterator<Item = &Backfill> {
@@ -152,6 +166,7 @@ impl Restore {
     ) -> Result<(), RestoreError> {
         for backfill in &mut self.backfills {
             if let Some(id) = backfill.interrupted.take() {
+                Box::pin(backfill.rewind(id, stop)).await?;
                 backfill.complete(id, mandate, stop, &mut observe).await?;
                 backfill.compare(stop).await?;
             }
@@ -170,7 +185,16 @@ impl Restore {
             backfill.compare(stop).await?;
             Box::pin(backfill.exclude(mandate, stop)).await?;
         }
-        Ok(())
+
+        for (index, inbox) in self.locals.iter().enumerate().filter(|(_, local)| local.is_inbox()) {
+            // Only the placement shows which late messages remain gates.
+            if placement::wait(inbox, stop).await? {
+                for backfill in self.backfills.iter_mut().filter(|backfill| backfill.link.local == index) {
+                    backfill.compare(stop).await?;
+                }
+            }
+        }
+        self.ensure_same_servers().await
     }
 
     fn mark_blocked(&mut self) {
@@ -246,7 +270,7 @@ impl Restore {
         for (inbox, _) in report.schemas.iter().enumerate().filter(|(_, it)| it.is_backfilled == Some(true)) {
             for backfill in self.of(inbox) {
                 if let Some(route) = &backfill.route {
-                    route.approve(&backfill.link).await?;
+                    route.approve(&backfill.link, &backfill.server).await?;
                 }
                 let held = backfill.held_destinations().await?;
                 report.decisions.extend(held.iter().map(|destination| decisions::held(backfill, destination)));
@@ -310,6 +334,7 @@ impl Restore {
             let mut open = local.decisions().await?;
             if local.is_inbox() {
                 report.notes.extend(local.unchecked_list());
+                report.notes.extend(placement::note(local).await?);
                 open.extend(peers::uncovered(&self.request, local, self.of(index).map(|backfill| &backfill.link)));
             } else if self.consumers.iter().all(|(link, _)| link.local != index) {
                 report.notes.push(format!(

@@ -23,6 +23,7 @@ use tracing::{error, info, warn};
 
 use crate::display::sentence::{safe, with_causes};
 use crate::model::moment::Moment;
+use crate::registry::receivers;
 use crate::repair::reconcile::pair::{InboxIdentity, Pair, Sighting, Stores, Verdict};
 use crate::repair::reconcile::progress::{FullComparison, FullSummary, Progress, Timing};
 use crate::repair::reconcile::schedule::{self, ScheduleKey};
@@ -285,6 +286,15 @@ impl<'r> Replica<'r> {
             warn!(%error, "the inbox's state was not noted; without it, its queue gets no runs");
         }
 
+        if inbox.is_some() {
+            match receivers::have_stopped(&stores.consumer.clone().with_query_timeout()).await {
+                Ok(have_stopped) => metrics::receivers_stopped(have_stopped),
+                Err(error) => {
+                    warn!(%error, "the inbox's receivers were not read; an alert cannot say if they are down")
+                }
+            }
+        }
+
         let is_default = self.reconciler.is_default;
         self.use_key(inbox.as_ref().map(|inbox| ScheduleKey::new(pair, timing, is_default, inbox)));
         let has_lease = self.take_lease(producer).await?;
@@ -457,6 +467,8 @@ impl<'r> Replica<'r> {
         }
         let Reconciler { full_every, short_every, .. } = *self.reconciler;
         let every = short_every.map_or(full_every, |short_every| short_every.min(full_every));
+        // The console shows a gate at the inbox that has it. It blocks nothing at the producer.
+        let differences = differences - progress.findings.gates();
         let recorded = schedule::record(producer, &ended.consumer, ended.compared, differences, every).await;
         // On a standby, each short comparison would repeat this line.
         if let (Err(error), true) = (recorded, ended.is_full) {

@@ -121,7 +121,11 @@ impl ReconcileSchedule {
         let declared = DeclaredPair {
             outbox,
             inbox: self.consumer.clone(),
-            routes: Some(FileLink { destinations, aggregate_types: scope.aggregate_types.clone() }),
+            routes: Some(FileLink {
+                destinations,
+                aggregate_types: scope.aggregate_types.clone(),
+                ..FileLink::default()
+            }),
             routed_types,
             is_filtered: false,
             is_only_producer: false,

@@ -557,6 +557,12 @@ const RECONCILE_URL_MISSING: Metric = own(
     &[Label { name: "variable", values: Values::Known(&[]) }],
     "1 while a schedule lacks a valid URL of its consumer's database in this variable",
 );
+const RECONCILE_RECEIVERS_STOPPED: Metric = own(
+    "outbox_reconcile_receivers_stopped",
+    Kind::Gauge,
+    &[],
+    "1 while the inbox that a schedule compares has had receivers, and has none",
+);
 
 /// Every metric.
 pub const CATALOG: &[Metric] = &[
@@ -615,6 +621,7 @@ pub const CATALOG: &[Metric] = &[
     RECONCILE_SHORT_AT,
     RECONCILE_SHORT_INTERVAL,
     RECONCILE_URL_MISSING,
+    RECONCILE_RECEIVERS_STOPPED,
     MESSAGES,
     PARKED_MESSAGES,
     OLDEST_PENDING,

@@ -23,6 +23,8 @@ mod client;
 pub(super) mod connect;
 mod error;
 mod filter;
+#[cfg(feature = "cli")]
+pub(crate) mod subscriber;
 mod subscription;
 mod subscriptions;
 mod topic;

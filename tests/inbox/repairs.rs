@@ -164,3 +164,22 @@ async fn a_lost_message_does_not_overtake_a_held_one() {
     shop.ok(REPAIR);
     assert_eq!(shop.stored().await, ["Placed Paid", "Placed Paid Sent"]);
 }
+
+// P10
+#[tokio::test]
+async fn a_repair_of_a_direct_route_stores_nothing_more_once_the_inbox_has_another_server() {
+    let shop = shop().await;
+    shop.ok(BOTH);
+    shop.far.sql("DELETE FROM outbox_received").await;
+    shop.far.sql("DELETE FROM outbox").await;
+    // The commit of the first message changes the inbox's key, as a failover does.
+    let failover = "CREATE FUNCTION fail_over() RETURNS trigger LANGUAGE plpgsql
+                    AS 'BEGIN TRUNCATE outbox_watermark; RETURN NULL; END'";
+    shop.far.sql(failover).await;
+    let trigger = "CREATE CONSTRAINT TRIGGER fail_over AFTER INSERT ON outbox_received INITIALLY DEFERRED
+                   FOR EACH ROW EXECUTE FUNCTION fail_over()";
+    shop.far.sql(trigger).await;
+
+    assert_has(&shop.run(&format!("{REPAIR} --rate=10")), "has restarted or failed over meanwhile");
+    assert_eq!(shop.stored().await, ["Placed Paid", "Placed"]);
+}

@@ -2,11 +2,16 @@
 
 mod command;
 mod discarded;
+mod failover;
+mod filters;
 mod fixture;
+mod gates;
 mod inbox;
+mod left_out;
 mod marks;
 mod on_call;
 mod producer;
+mod receivers;
 mod renewed;
 mod repair;
 mod reported;

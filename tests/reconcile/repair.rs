@@ -97,9 +97,10 @@ async fn the_file_says_which_queue_the_inbox_reads() {
 #[tokio::test]
 async fn a_topic_may_be_filtered() {
     let pair = having(&[1, 2], "sns:orders.fifo").await;
-    assert_exit(&pair.reconcile(REPAIR), 1, "its subscription may filter");
+    let repair = format!("{REPAIR} --include-filtered");
+    assert_exit(&pair.reconcile(&repair), 1, "its subscription may filter");
     assert_eq!(received(&pair).await, [1, 2]);
-    assert_exit(&pair.reconcile(&format!("{REPAIR} --event-type Paid")), 0, "2 messages backfilled");
+    assert_exit(&pair.reconcile(&format!("{repair} --event-type Paid")), 0, "2 messages backfilled");
 }
 
 #[tokio::test]
@@ -160,7 +161,7 @@ async fn a_new_consumer_of_a_topic_gets_its_history_although_one_of_its_types_ha
          inbox.ledger.event-type = ['Paid', 'Refunded']
          inbox.ledger.webhook = 'http://127.0.0.1:1'",
     );
-    let options = format!("{REPAIR} --since 2020-01-01T00:00:00Z --aggregate-type order");
+    let options = format!("{REPAIR} --since 2020-01-01T00:00:00Z --aggregate-type order --include-filtered");
 
     for has_file in [false, true] {
         let pair = having(&[], "sns:orders.fifo").await;
@@ -202,8 +203,7 @@ async fn an_ordinary_gate_does_not_count_as_late() {
     let report = pair.reconcile(&format!("{REPAIR} --json")).json();
 
     assert_eq!(report["backfills"][0]["late"], 0, "{report}");
-    let kinds: Vec<_> = report["decisions"].as_array().unwrap().iter().map(|decision| &decision["kind"]).collect();
-    assert_eq!(kinds, ["gated"]);
+    assert_eq!(report["backfills"][0]["gated"], 1, "{report}");
 }
 
 #[tokio::test]

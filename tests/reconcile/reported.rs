@@ -265,3 +265,17 @@ async fn it_leaves_out_what_is_older_than_the_files_start() {
     assert_exit(&program.run(&["reconcile", "--repair", "--reported", "--reason=lost", "--yes"]), 0, "no difference");
     assert_eq!([has(&pair, 2).await, has(&pair, 3).await], [false, true]);
 }
+
+#[tokio::test]
+async fn beside_a_schedule_whose_progress_cannot_be_read_it_compares_all() {
+    let pair = Pair::in_agreement(2).await;
+    Schedule::with_verdict(&pair, &format!("{OFTEN} --aggregate-type order"), 0).await.stop();
+    let unreadable = r#"INSERT INTO outbox_schedule (key, inbox_source, progress)
+                        SELECT 'dispatcher:other', inbox_source, '{"servers": 1}' FROM outbox_schedule"#;
+    sql(&pair.producer, unreadable).await;
+    sql(&pair.producer, "UPDATE outbox SET aggregate_type = 'card'").await;
+    pair.lose(2).await;
+
+    assert_exit(&pair.reconcile(REPAIR), 0, "the progress of a schedule cannot be read");
+    assert!(has(&pair, 2).await);
+}

@@ -74,13 +74,13 @@ pub(crate) async fn order(pair: &Pair) -> String {
     sqlx::query_scalar(select).fetch_one(pair.consumer.pool()).await.unwrap()
 }
 
-async fn created_at(pair: &Pair, id: i64) -> String {
+pub(crate) async fn created_at(pair: &Pair, id: i64) -> String {
     let select = "SELECT to_json(created_at) #>> '{}' FROM outbox WHERE id = $1";
     sqlx::query_scalar(select).bind(id).fetch_one(pair.producer.pool()).await.unwrap()
 }
 
 /// Runs a command with a file that has this `reconcile-since`.
-fn with_start(pair: &Pair, since: &str, command: &str) -> Ran {
+pub(crate) fn with_start(pair: &Pair, since: &str, command: &str) -> Ran {
     let file = TempFile::new(format!(
         "[service.shop]
          reconcile-since = '{since}'
@@ -93,7 +93,7 @@ fn with_start(pair: &Pair, since: &str, command: &str) -> Ran {
 }
 
 #[track_caller]
-fn decisions(ran: &Ran) -> (i32, Vec<Value>) {
+pub(crate) fn decisions(ran: &Ran) -> (i32, Vec<Value>) {
     (ran.code, ran.json()["decisions"].as_array().unwrap().iter().map(|it| it["kind"].clone()).collect())
 }
 
@@ -158,10 +158,10 @@ async fn a_wait_behind_a_topic_answers_no_question() {
     sql(&pair.consumer, "UPDATE outbox_reading SET since = now() - interval '2h'").await;
     arrive(&pair, &[3]).await;
 
-    assert_exit(&pair.reconcile(REPAIR), 1, "its subscription may filter");
+    assert_exit(&pair.reconcile(&format!("{REPAIR} --include-filtered")), 1, "its subscription may filter");
     assert_eq!(order(&pair).await, "1 [3]");
 
-    assert_exit(&pair.reconcile(&format!("{REPAIR} --event-type Paid")), 0, "1 message backfilled");
+    assert_exit(&pair.reconcile(&format!("{REPAIR} --include-filtered --event-type Paid")), 0, "1 message backfilled");
     assert_eq!(order(&pair).await, "1 2 3");
 }
 
@@ -237,7 +237,7 @@ async fn an_exclusion_alone_needs_a_confirmation() {
     let pair = awaiting_a_discarded_type().await;
     arrive(&pair, &[1]).await;
 
-    assert_exit(&pair.reconcile("--repair --dry-run"), 1, "stop waiting for 1 message left out");
+    assert_exit(&pair.reconcile("--repair --dry-run"), 1, "go on without 1 message left out");
     assert_exit(&pair.reconcile("--repair --reason lost"), 2, "and excludes 1: confirm with --yes");
     assert_exit(&pair.reconcile(REPAIR), 0, "0 messages backfilled, 1 excluded");
     assert_eq!(order(&pair).await, "1 3");

@@ -73,6 +73,9 @@ pub(crate) struct RestoreArgs {
     /// that too; --yes does not say that
     #[arg(long)]
     not_taken_over: bool,
+    /// Store an SNS topic's messages even if the subscription filters on a header or the body, or cannot be read
+    #[arg(long)]
+    include_filtered: bool,
     /// Confirm that this database is the original, and no copy for a rehearsal; --yes does not say that
     #[arg(long)]
     original: bool,
@@ -128,9 +131,11 @@ pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Outp
         ignored_schemas: args.ignore_schema.into_iter().collect(),
         event_types,
         overrides: Overrides {
+            includes_filtered: args.include_filtered,
             includes_excluded: args.include_excluded,
             allows_gaps: args.allow_gaps,
             is_first_consumer: args.not_taken_over,
+            ..Overrides::default()
         },
     };
 

@@ -55,10 +55,11 @@ fn conclude(job: &Job, result: &RepairReport) -> anyhow::Result<()> {
     let routes = result.backfills.iter().map(|RepairedRoute { backfill, compared, .. }| {
         format!("{}: {} stored, and {compared} compared.", backfill.producer, messages(backfill.resent))
     });
+    let conclusion = result.decisions.is_empty().then(|| format!("Result: {}.", result.conclusion()));
     job.update(|state| {
         state.done = result.backfills.iter().map(|route| route.backfill.resent + route.backfill.excluded).sum();
         state.notes.clear();
-        state.results = routes.chain(remarks(result)).collect();
+        state.results = routes.chain(remarks(result)).chain(conclusion).collect();
     });
 
     ensure!(result.decisions.is_empty(), "the two sides still differ: see what is left to do below");
@@ -69,7 +70,7 @@ fn route_plan(RepairedRoute { backfill, overtaken, differences, .. }: &RepairedR
     const MAX_LISTED: usize = 10;
 
     if backfill.is_blocked {
-        return vec![format!("{}: nothing is stored until its question is answered.", backfill.producer)];
+        return vec![format!("{}: nothing is stored until what is left to do is settled.", backfill.producer)];
     }
     let mut lines = vec![format!("{}: the inbox lacks {}.", backfill.producer, messages(backfill.missing))];
     lines.extend(differences.iter().take(MAX_LISTED).map(|difference| {
@@ -81,7 +82,7 @@ fn route_plan(RepairedRoute { backfill, overtaken, differences, .. }: &RepairedR
     }
 
     if backfill.to_exclude > 0 {
-        lines.push(format!("The inbox stops waiting for {} left out on purpose.", messages(backfill.to_exclude)));
+        lines.push(format!("The inbox goes on without {} left out on purpose.", messages(backfill.to_exclude)));
     }
     if *overtaken > 0 {
         lines.push(format!(

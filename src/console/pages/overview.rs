@@ -150,7 +150,7 @@ async fn card(app: &App, connection: &Connection) -> Finding {
         @for it in &status.reconciliations {
             p.detail {
                 "Reconciled with " (name(&it.consumer)) " " (since(it.finished_at, status.read_at)) " ago: "
-                (counted(it.compared, "message")) " compared, " (counted(it.differences, "difference")) "."
+                (counted(it.compared, "message")) " compared, " (counted(it.differences, "difference")) " apart from its gates."
             }
         }
         @if status.contradictions.unverified { p.detail { "Delivery is confirmed, but " (prose(&with_schema(&live, Contradictions::UNVERIFIED))) "." } }

@@ -361,6 +361,7 @@ fn resend() -> Vec<Probe> {
         run("select for a resend", query_file!("src/repair/resend/sql/candidates.sql", UNUSED_ID, "")),
         explain("draft a resend", query_file!("src/repair/resend/sql/create.sql", "", "", "", false, 0, "", "")),
         run("add to a resend", query_file!("src/repair/resend/sql/add.sql", 0, NO_TEXTS, NO_IDS)),
+        run("reopen a resend", query_file!("src/repair/resend/sql/reopen.sql", 0, NO_TEXTS, NO_IDS, &[false][..0])),
         run("start a resend", query_file!("src/repair/resend/sql/start.sql", 0, json!({}), EPOCH)),
         run("lease a resend", query_file!("src/repair/resend/sql/acquire.sql", 0, 0.0, 0)),
         run("renew a resend", query_file!("src/repair/resend/sql/renew.sql", 0, 0, 0.0)),

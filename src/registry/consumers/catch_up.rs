@@ -89,10 +89,10 @@ impl Payer {
     }
 
     /// Sends like [`pay`](Self::pay), but keeps the debts. Returns how many messages it has stored.
-    pub(crate) async fn send_ahead(&self, debts: &[Debt]) -> Result<usize, PayError> {
+    pub(crate) async fn send_ahead(&self, debts: &[Debt], fence: ServerFence<'_>) -> Result<usize, PayError> {
         let mut messages = 0;
         for request in requests(debts) {
-            messages += self.send(request, ServerFence::default()).await?.messages;
+            messages += self.send(request, fence).await?.messages;
         }
         Ok(messages)
     }

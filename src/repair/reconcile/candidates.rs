@@ -28,6 +28,8 @@ pub(super) enum Origin {
     Unknown,
     /// Sent, but created before the scope's `since`. It gets no verdict.
     Older,
+    /// Sent to a queue, with a type that the inbox discards, but not noted as a discard. It gets no verdict.
+    Discarded,
     /// Only a problem at the consumer can be reported.
     Exempt(Reason),
 }
@@ -42,11 +44,26 @@ pub(super) struct Candidate {
     pub(super) excuse: Option<Reason>,
     /// The inbox waits for it, so it is missing despite its excuse, until a repair has recorded that.
     pub(super) is_awaited: bool,
+    /// The inbox knows why it lacks it, or waits for it.
+    pub(super) is_noted: bool,
     /// `None` if only the consumer has it.
     pub(super) written: Option<Written>,
 }
 
 impl Candidate {
+    fn unnoted_discard(message: Written) -> Self {
+        Self {
+            aggregate_id: message.aggregate_id.clone(),
+            id: message.id,
+            aggregate_type: message.aggregate_type.clone(),
+            origin: Origin::Discarded,
+            excuse: Some(Reason::Filtered),
+            is_awaited: false,
+            is_noted: false,
+            written: Some(message),
+        }
+    }
+
     pub(super) fn wanted(&self) -> Wanted<'_> {
         let Self { aggregate_id, id, aggregate_type, origin, .. } = self;
         // See `exempt_replayed`.
@@ -61,13 +78,15 @@ pub(super) struct Candidates {
     pub(super) past_discards: PastDiscards,
     /// Whether it selects the messages of [`Origin::Older`].
     pub(super) keeps_older: bool,
+    /// Whether it selects the messages of [`Origin::Discarded`].
+    pub(super) keeps_discards: bool,
     /// Set if what was sent earlier is left out.
     pub(super) sent_since: Option<DateTime<Utc>>,
 }
 
 impl Candidates {
     pub(super) fn new(scope: &Scope, past_discards: PastDiscards) -> Self {
-        Self { unused: scope.clone(), past_discards, keeps_older: false, sent_since: None }
+        Self { unused: scope.clone(), past_discards, keeps_older: false, keeps_discards: false, sent_since: None }
     }
 
     fn is_too_early(&self, sent_at: Option<DateTime<Utc>>) -> bool {
@@ -95,6 +114,9 @@ impl Candidates {
             let is_awaited = absence == Some(Absence::Awaited);
             if is_discarded(sides, &message) && !is_awaited {
                 totals.discard(&message.event_type);
+                if self.keeps_discards && sides.subject.can_wait && absence.is_none() && went_to_queue(&message) {
+                    selected.push(Candidate::unnoted_discard(message));
+                }
                 continue;
             }
 
@@ -122,8 +144,17 @@ impl Candidates {
                 _ if owed.contains(&id) => (!awaits_restore).then_some(Reason::Owed),
                 _ => self.excuse(sides, &message, absence),
             };
-            let written = Some(message);
-            selected.push(Candidate { aggregate_id, id, aggregate_type, origin, excuse, is_awaited, written });
+            let (is_noted, written) = (absence.is_some(), Some(message));
+            selected.push(Candidate {
+                aggregate_id,
+                id,
+                aggregate_type,
+                origin,
+                excuse,
+                is_awaited,
+                is_noted,
+                written,
+            });
         }
 
         selected.sort_by(|a, b| (&a.aggregate_id, a.id).cmp(&(&b.aggregate_id, b.id)));
@@ -193,7 +224,16 @@ impl Candidates {
             } else {
                 Origin::Unknown
             };
-            Candidate { aggregate_id, id, aggregate_type, origin, excuse: None, is_awaited: false, written: None }
+            Candidate {
+                aggregate_id,
+                id,
+                aggregate_type,
+                origin,
+                excuse: None,
+                is_awaited: false,
+                is_noted: false,
+                written: None,
+            }
         });
         Ok(candidates.collect())
     }
@@ -287,6 +327,11 @@ pub(super) async fn exempt_replayed(sides: &Sides, messages: &mut [(Candidate, L
         }
     }
     Ok(())
+}
+
+/// An inbox notes only the discards that come through SQS. The label of any other destination has a prefix.
+fn went_to_queue(message: &Written) -> bool {
+    message.done_at.is_some() && !message.is_skipped && message.queue.as_ref().is_some_and(|name| !name.contains(':'))
 }
 
 fn has_selected_types(sides: &Sides, message: &Written) -> bool {

@@ -20,6 +20,10 @@ pub(crate) struct FileLink {
     pub(crate) destinations: BTreeSet<String>,
     /// Empty if it gets all.
     pub(crate) aggregate_types: BTreeSet<String>,
+    /// The ARN of each topic that the outbox sends to.
+    pub(crate) topic_arns: BTreeSet<String>,
+    /// The names of the inbox's queues.
+    pub(crate) queues: BTreeSet<String>,
 }
 
 /// What the file and the operator say about a consumer.

@@ -71,6 +71,11 @@ impl Findings {
         KINDS.map(|kind| (kind.as_str(), self.of(kind).map_or(0, Differing::count)))
     }
 
+    /// The messages that the consumer has, and that wait for an operator there.
+    pub(crate) fn gates(&self) -> u64 {
+        [Kind::Late, Kind::Gated].into_iter().filter_map(|kind| self.of(kind)).map(Differing::count).sum()
+    }
+
     pub(crate) fn total(&self) -> u64 {
         self.0.values().map(Differing::count).sum()
     }

@@ -37,6 +37,11 @@ pub(crate) enum MessageStanding<'a> {
     Discarded,
     /// Sent, not received, and left out on purpose: by that list, an acknowledgement, a takeover, or a fixed start.
     Excluded,
+    /// The same, but the inbox has no note of it, and so may wait for it once a successor names it.
+    Unnoted {
+        /// The inbox's list lacks its event type.
+        is_discarded: bool,
+    },
     /// Created before the scope's `since`, and received.
     OlderReceived,
     /// Created before the scope's `since`, and not received, for no known reason.
@@ -51,10 +56,16 @@ impl<'a> Observation<'a> {
             candidate.excuse,
             Some(Reason::Filtered | Reason::Acknowledged | Reason::Excluded | Reason::TakenOver)
         );
+        // After a takeover, the inbox waits for no earlier message anyway.
+        let needs_note = !candidate.is_noted && candidate.excuse != Some(Reason::TakenOver);
+
         let standing = match (candidate.origin, lookup.state) {
             (_, State::Expired | State::LegacyMark) => return None,
             (_, State::Absent | State::Overtaken) if candidate.excuse == Some(Reason::Abandoned) => return None,
             (_, State::Absent | State::Overtaken) if candidate.excuse == Some(Reason::FormerSource) => return None,
+            (_, State::Absent | State::Overtaken) if is_excluded && needs_note => {
+                MessageStanding::Unnoted { is_discarded: candidate.excuse == Some(Reason::Filtered) }
+            }
             (_, State::Absent | State::Overtaken) if is_excluded => MessageStanding::Excluded,
             (Origin::Older, State::Absent | State::Overtaken) => {
                 (candidate.excuse.is_none() && lookup.other_source.is_none()).then_some(MessageStanding::OlderAbsent)?

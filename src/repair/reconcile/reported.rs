@@ -1,9 +1,12 @@
 //! What the schedules of an inbox report, for the repair that an alert asks for.
 
+use std::collections::BTreeSet;
+
 use chrono::{DateTime, Utc};
 
 use super::coverage::Coverage;
 use super::pair::{InboxIdentity, Sighting};
+use super::producer::{self, SendPosition, Written};
 use super::progress::Progress;
 use super::selection::ComparedMessages;
 use super::server;
@@ -25,6 +28,8 @@ pub(crate) struct Reported {
     pub(crate) fixed_start: Option<DateTime<Utc>>,
     /// Either side has a server that no full comparison has seen, so other messages may be missing too.
     pub(crate) has_unseen_server: bool,
+    /// This version cannot read the progress of some schedule, which may report any message of any type.
+    pub(crate) has_unreadable: bool,
 }
 
 pub(crate) async fn reported(outbox: &Store, sighting: &Sighting) -> Result<Reported, StoreError> {
@@ -34,9 +39,14 @@ pub(crate) async fn reported(outbox: &Store, sighting: &Sighting) -> Result<Repo
     let query = sqlx::query_file_scalar!("src/repair/reconcile/sql/schedule_running.sql", source);
     let rows = query.fetch_all(outbox.executor()).await.map_err(failed("read the progress of schedules"))?;
     let mut schedules: Vec<Progress> = rows.iter().filter_map(|json| serde_json::from_str(json).ok()).collect();
+    let has_unreadable = schedules.len() < rows.len();
 
     // A copy of the inbox has its source too. The server's id is its own however it is reached, until a restart.
     schedules.retain(|it| it.servers.consumer == servers.consumer || it.inbox_place.as_ref() == Some(place));
+
+    if has_unreadable {
+        return Ok(Reported { fixed_start: fixed_start(&schedules), has_unreadable, ..Reported::default() });
+    }
 
     let has_verdict = schedules.iter().any(|progress| progress.last_full.is_some());
     Ok(Reported {
@@ -44,6 +54,7 @@ pub(crate) async fn reported(outbox: &Store, sighting: &Sighting) -> Result<Repo
         coverages: schedules.iter().filter_map(|progress| progress.coverage.clone()).collect(),
         fixed_start: fixed_start(&schedules),
         has_unseen_server: !schedules.iter().all(|progress| progress.has_compared_all_on(servers)),
+        has_unreadable,
     })
 }
 
@@ -67,4 +78,11 @@ fn union(mut one: ComparedMessages, other: ComparedMessages) -> ComparedMessages
 pub(crate) async fn precedents(inbox: &Store, source: &str, below: MessageId) -> Result<Vec<MessageId>, StoreError> {
     let query = sqlx::query_file_scalar!("src/repair/reconcile/sql/received_before.sql", source, below, PRECEDENTS);
     query.fetch_all(server::read_only(inbox)).await.map_err(failed("read records"))
+}
+
+/// All messages that were sent since the first of these. If the outbox has none of them, that is all it has.
+pub(crate) async fn sent_since(outbox: &Store, ids: &BTreeSet<MessageId>) -> Result<ComparedMessages, StoreError> {
+    let messages = producer::listed(outbox, &ids.iter().copied().collect::<Vec<_>>()).await?;
+    let first = messages.iter().filter_map(Written::position).min();
+    Ok(ComparedMessages { listed: BTreeSet::new(), sent_after: first.unwrap_or(SendPosition(DateTime::UNIX_EPOCH, 0)) })
 }

@@ -130,6 +130,7 @@ pub(crate) struct Recorded {
     pub(crate) finished_at: DateTime<Utc>,
     next_at: DateTime<Utc>,
     pub(crate) compared: i64,
+    /// Without the consumer's gates.
     pub(crate) differences: i64,
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Tally {
 const fn verdict(origin: Origin, state: State) -> Result<Option<Kind>, Reason> {
     match (origin, state) {
         (Origin::Unknown, _) => Ok(Some(Kind::Unknown)),
-        (Origin::Older, _) => Err(Reason::Filtered),
+        (Origin::Older | Origin::Discarded, _) => Err(Reason::Filtered),
         (_, State::Late) => Ok(Some(Kind::Late)),
         (_, State::Gated) => Ok(Some(Kind::Gated)),
         (_, State::Unapplied) => Ok(Some(Kind::Unapplied)),
@@ -45,6 +45,8 @@ const fn verdict(origin: Origin, state: State) -> Result<Option<Kind>, Reason> {
 impl Tally {
     pub(super) fn add(&mut self, messages: impl Iterator<Item = (Candidate, Lookup)>) -> Vec<Difference> {
         let mut differences: Vec<Difference> = Vec::new();
+        // A discard was counted when it was selected.
+        let messages = messages.filter(|(candidate, _)| candidate.origin != Origin::Discarded);
         for (candidate, Lookup { state, other_source, .. }) in messages {
             let Candidate { aggregate_id, id, origin, excuse, is_awaited, .. } = candidate;
             if origin == Origin::Exempt(Reason::Skipped) && matches!(state, State::Applied | State::Waiting) {

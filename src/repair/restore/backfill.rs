@@ -12,6 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::discards::RestoredList;
 use super::error::{RestoreError, at};
+use super::fence::FencedInbox;
+use super::gates::{self, ProducerGate};
 use super::healing::DirectRoute;
 use super::link::{Comparison, Link};
 use super::local::Local;
@@ -20,11 +22,13 @@ use super::request::Mandate;
 use super::survey::Question;
 use crate::message::MessageId;
 use crate::model::moment::Moment;
+use crate::model::server::ServerKey;
 use crate::model::target::HoldKind;
 use crate::publisher::routes::Routes;
 use crate::repair::reconcile::{MessageStanding, Observation, Parties, Reconciliation};
 use crate::repair::resend;
 use crate::repair::resend::records::Resend;
+use crate::repair::resend::reopen::{Lacking, reopen};
 use crate::repair::resend::{Draft, Purpose, Run, Wait};
 use crate::store::Login;
 use crate::transport::INBOX_PREFIX;
@@ -63,6 +67,14 @@ pub(super) struct Backfill {
     /// The inbox, as the destination of resends.
     pub(super) destination: String,
     pub(super) login: Login,
+    /// The only server on which the inbox may store its messages.
+    pub(super) server: ServerKey,
+    /// When the command began, by the inbox's clock.
+    pub(super) opened_at: DateTime<Utc>,
+    /// The dead messages at the producer that keep some from the inbox, as of the latest comparison.
+    pub(super) producer_gates: Vec<ProducerGate>,
+    /// Only a repair sets this, and only if the operator has not overridden it.
+    pub(super) has_stopped_receivers: bool,
     /// Set if the producer has recorded the inbox.
     pub(super) route: Option<DirectRoute>,
     /// `None` if the inbox was not restored.
@@ -99,14 +111,17 @@ impl Backfill {
         link.filter.since = since.map(Moment::At);
 
         link.read_waits().await?;
-        let comparison = link.compare(began_at, stop).await?;
+        let mut comparison = link.compare(began_at, stop).await?;
+        Box::pin(link.apply_topic_filters(&mut comparison.survey)).await?;
+        let producer_gates =
+            gates::at_producer(&link.producer.store, &comparison.survey).await.map_err(at(&link.subject))?;
         let report = BackfillReport {
             producer: link.peer.clone(),
             source: link.source.clone(),
             inbox: inbox.report.schema.clone(),
             destinations: comparison.survey.destinations(),
             left_out: comparison.survey.left_out(),
-            missing: comparison.survey.counts().lacking(),
+            missing: comparison.survey.counts().lacking() - gates::kept_back(&producer_gates),
             to_exclude: comparison.survey.exclusions().len() as u64,
             is_blocked: false,
             resumes,
@@ -125,6 +140,10 @@ impl Backfill {
             report,
             destination,
             login: inbox.login.clone(),
+            server: inbox.server.clone(),
+            opened_at: inbox.opened_at,
+            producer_gates,
+            has_stopped_receivers: false,
             route: None,
             list: Some(inbox.list.clone()),
         };
@@ -160,7 +179,15 @@ impl Backfill {
         self.comparison.survey.cut_question(&self.link.syntax).filter(|_| !self.link.overrides.allows_gaps)
     }
 
+    /// Whether the messages that the inbox lacks may all be in a queue that nobody reads at present.
+    pub(super) fn awaits_receivers(&self) -> bool {
+        self.has_stopped_receivers && self.comparison.survey.lacks_brokered()
+    }
+
     pub(super) fn extent(&self) -> Extent {
+        if self.awaits_receivers() {
+            return Extent::Nothing;
+        }
         if !self.questions().iter().any(|question| question.blocks) {
             return Extent::All;
         }
@@ -206,6 +233,10 @@ impl Backfill {
     pub(super) async fn compare(&mut self, stop: &CancellationToken) -> Result<(), RestoreError> {
         self.link.read_waits().await?;
         self.comparison = self.link.compare(self.began_at, stop).await?;
+        Box::pin(self.link.apply_topic_filters(&mut self.comparison.survey)).await?;
+
+        let gates = gates::at_producer(&self.link.producer.store, &self.comparison.survey).await;
+        self.producer_gates = gates.map_err(at(&self.link.subject))?;
         Ok(())
     }
 
@@ -255,6 +286,30 @@ impl Backfill {
         }
     }
 
+    /// Prepares an interrupted resend. The inbox may have failed over since, and have lost messages that precede the
+    /// remaining ones: some that the resend has stored, and some that had arrived before it began.
+    pub(super) async fn rewind(&self, resend: i64, stop: &CancellationToken) -> Result<(), RestoreError> {
+        let (link, survey) = (&self.link, &self.comparison.survey);
+        let mut reconciliation = self.start_selecting().await?;
+
+        loop {
+            let mut batch = Vec::new();
+            let note = |observation: Observation<'_>| {
+                if let Observation { message, standing: MessageStanding::Absent { .. } } = observation {
+                    let may_add = survey.is_surely_lost(observation);
+                    batch.push(Lacking { aggregate_id: message.aggregate_id.clone(), id: message.id, may_add });
+                }
+            };
+
+            if !link.step(&mut reconciliation, stop, note).await? {
+                return Ok(());
+            }
+            if !batch.is_empty() {
+                reopen(&link.producer.store, resend, &batch).await.map_err(at(&link.subject))?;
+            }
+        }
+    }
+
     /// Runs a started resend to its end.
     pub(super) async fn complete(
         &mut self,
@@ -266,15 +321,18 @@ impl Backfill {
         let Link { producer, source, subject, .. } = &self.link;
         let logins = Logins::only(&self.destination, self.login.clone(), 1);
         let inbox = InboxPublisher::new(&Routes::All(self.destination.clone()), logins, source);
+        let fenced = FencedInbox { inbox, server: self.server.clone(), stop: stop.child_token() };
 
-        let run =
-            Run::acquire(&producer.store, id, Some(mandate.rate), stop.clone(), observe).await.map_err(at(subject))?;
-        let result = Box::pin(run.publish(&inbox)).await;
-        inbox.disconnect().await;
+        let run = Run::acquire(&producer.store, id, Some(mandate.rate), fenced.stop.clone(), observe).await;
+        let result = Box::pin(run.map_err(at(subject))?.publish(&fenced)).await;
+        fenced.inbox.disconnect().await;
 
         let resend::Report { resend, problems } = result.map_err(at(subject))?;
         if stop.is_cancelled() {
             return Err(RestoreError::Interrupted);
+        }
+        if fenced.stop.is_cancelled() {
+            return Err(RestoreError::OtherServer(subject.clone()));
         }
         if let (None, Some(problem)) = (resend.finished_at, problems.first()) {
             return Err(at(subject)(format!(

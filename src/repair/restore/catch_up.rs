@@ -21,10 +21,11 @@ use super::backfill::{Backfill, Extent};
 use super::error::{RestoreError, at};
 use super::request::Mandate;
 use crate::message::MessageId;
+use crate::model::server::ServerFence;
 use crate::publisher::Destination;
 use crate::publisher::routes::Routes;
 use crate::registry::consumers::Consumer;
-use crate::registry::consumers::catch_up::{MAX_DEBTS, Payer, due_by_request};
+use crate::registry::consumers::catch_up::{MAX_DEBTS, PayError, Payer, due_by_request};
 use crate::registry::consumers::debts::{self, Missed, Sender};
 use crate::registry::consumers::standing;
 use crate::repair::reconcile::{MessageStanding, Observation};
@@ -206,7 +207,11 @@ impl Backfill {
             // The rest of an aggregate must not pass a debt that was left out.
             position = (tail.aggregate_id.clone(), if tail.is_due { tail.id } else { MessageId::MAX });
             let parts = due_by_request(&found);
-            let sent = try_join_all(parts.iter().map(|debts| payer.send_ahead(debts))).await.map_err(at(subject))?;
+            let fence = ServerFence { outbox: None, inbox: Some(&self.server) };
+            let sent = match try_join_all(parts.iter().map(|debts| payer.send_ahead(debts, fence))).await {
+                Err(PayError::OtherServer) => return Err(RestoreError::OtherServer(subject.clone())),
+                sent => sent.map_err(at(subject))?,
+            };
             let messages = sent.iter().sum::<usize>() as u64;
             self.report.resent += messages;
             observe(messages);

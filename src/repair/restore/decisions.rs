@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use chrono::{DateTime, SecondsFormat, Utc};
 
 use super::backfill::{Backfill, Extent};
+use super::gates::{self, InboxGate};
 use super::link::{Comparison, Link};
 use super::report::{Decision, Topic, listed};
 use super::waits;
+use crate::model::gate_kind::GateKind;
 use crate::model::locator::{Locator, option};
 use crate::registry::consumers::Consumer;
-use crate::repair::reconcile::{Reason, Totals};
+use crate::repair::reconcile::Reason;
 
 /// The remedy for messages that only the consumer has.
 fn lost(link: &Link) -> String {
@@ -41,7 +43,37 @@ pub(super) fn of_selection(backfill: &Backfill) -> Vec<Decision> {
     // With `--allow-gaps` it is no question any more, so the inbox may resume. It still lacks those messages.
     let link = &backfill.link;
     let accepted_loss = backfill.comparison.survey.hidden_loss(&link.syntax).filter(|_| link.overrides.allows_gaps);
-    about(link, questions.chain(moved).chain(accepted_loss.map(|loss| (Topic::LeftOut, loss.text))))
+    let accepted_loss = accepted_loss.map(|loss| (Topic::LeftOut, loss.text));
+
+    let obstacles = [of_stopped_receivers(backfill), of_producer_gates(backfill)];
+    about(link, questions.chain(moved).chain(accepted_loss).chain(obstacles.into_iter().flatten()))
+}
+
+/// A repair after a restart of the inbox's server takes every message for one that a provider may have seen (P14).
+fn of_stopped_receivers(backfill: &Backfill) -> Option<(Topic, String)> {
+    let text = format!(
+        "the inbox's receivers are not running, so the messages that it lacks may all be in its queue. Start the \
+         consumer first, let it empty its queue, and then repeat this command. If its database has lost commits, run \
+         {} instead. To store the messages now, add `--without-receivers`: if that database has restarted since \
+         they were sent, each then counts as called, and can become a KeyExpired gate",
+        backfill.link.consumer.locator.command("restore --dry-run")
+    );
+    backfill.awaits_receivers().then_some((Topic::NoReceiver, text))
+}
+
+fn of_producer_gates(backfill: &Backfill) -> Option<(Topic, String)> {
+    let names = listed(backfill.producer_gates.iter().map(|gate| format!("{} of {}", gate.id, gate.aggregate_id)));
+    let gates = match backfill.producer_gates.len() {
+        0 => return None,
+        1 => format!("message {names} is"),
+        count => format!("{count} messages ({names}) are"),
+    };
+    let text = format!(
+        "{gates} dead at the producer, and no later message of the same aggregate may pass a dead one. Retry, replace \
+         or skip what {} lists. If the inbox then still lacks messages, repeat this command",
+        backfill.link.producer.locator.command("blocked")
+    );
+    Some((Topic::Dead, text))
 }
 
 /// The producer has purged messages that were sent `before` this time.
@@ -121,7 +153,7 @@ pub(super) fn of_plan(backfill: &Backfill) -> Vec<Decision> {
 pub(super) fn of_inbox(backfill: &Backfill) -> Vec<Decision> {
     let Comparison { survey, totals, .. } = &backfill.comparison;
     let is_blocked = backfill.report.is_blocked || backfill.extent() != Extent::All;
-    let missing = if is_blocked { 0 } else { survey.counts().missing };
+    let missing = if is_blocked { 0 } else { survey.counts().missing - gates::kept_back(&backfill.producer_gates) };
     let unsent = format!(
         "attempted by the producer, but not recorded as sent, so they can still be lost as duplicates: repeat this \
          command once they are sent. {} shows what stops them",
@@ -133,7 +165,8 @@ pub(super) fn of_inbox(backfill: &Backfill) -> Vec<Decision> {
     ]);
     let lost = lost(&backfill.link);
     let unknown = format!("in the inbox, but the producer has lost them too, or a copy of it sent them: {lost}");
-    let open = open.chain(stuck(totals, &backfill.link)).chain(counted([(Topic::Unknown, totals.unknown, &*unknown)]));
+    let stuck = stuck(&backfill.comparison, &backfill.link, |gate| is_unrelated(backfill, gate));
+    let open = open.chain(stuck).chain(counted([(Topic::Unknown, totals.unknown, &*unknown)]));
     [about(&backfill.link, open), waits::of_result(backfill)].concat()
 }
 
@@ -193,7 +226,7 @@ pub(super) fn of_consumer(link: &Link, comparison: &Comparison, is_catching_up: 
     };
 
     let open = counted([(Topic::Missing, survey.counts().missing, missing), (kind, totals.unknown, &unknown)]);
-    [of_consumer_selection(link, comparison), about(link, open.chain(stuck(totals, link)))].concat()
+    [of_consumer_selection(link, comparison), about(link, open.chain(stuck(comparison, link, |_| false)))].concat()
 }
 
 /// The lost messages that other consumers have, and that this one takes too. If it was behind, its debts
@@ -236,26 +269,61 @@ pub(super) fn of_lost_debts(
     Some(Decision::new(kind, &format!("consumer {name}"), text))
 }
 
-/// Messages that wait for an operator at the consumer.
-fn stuck(totals: &Totals, link: &Link) -> impl Iterator<Item = (Topic, String)> + use<> {
+/// Whether a repair has not brought this gate: the inbox had it before, or it is live traffic. A restore reports all.
+fn is_unrelated(backfill: &Backfill, gate: &InboxGate) -> bool {
+    backfill.link.is_repair() && (gate.received_at < backfill.opened_at || gate.id > backfill.comparison.last_judged_id)
+}
+
+/// The gates that do not affect the result of a repair.
+pub(super) fn unrelated_gates(backfill: &Backfill) -> Option<String> {
+    let gates: Vec<_> = backfill.comparison.gates.iter().filter(|gate| is_unrelated(backfill, gate)).collect();
+    let text = format!(
+        "{} of the messages are gates that this repair has not stored{}: {} lists them",
+        gates.len(),
+        named_kinds(&gates.iter().filter_map(|gate| gate.kind).collect()),
+        backfill.link.consumer.locator.command("blocked")
+    );
+    (!gates.is_empty()).then(|| format!("{}: {text}", backfill.link.subject))
+}
+
+/// Such as ` (Failed, KeyExpired)`, or nothing.
+fn named_kinds(kinds: &BTreeSet<GateKind>) -> String {
+    if kinds.is_empty() { String::new() } else { format!(" ({})", listed(kinds.iter().map(|kind| kind.code()))) }
+}
+
+/// Messages that wait for an operator at the consumer, except the gates that `is_ignored` accepts.
+fn stuck(comparison: &Comparison, link: &Link, is_ignored: impl Fn(&InboxGate) -> bool) -> Vec<(Topic, String)> {
+    const DANGERS: [(GateKind, &str); 2] = [
+        (
+            GateKind::ChangedReplay,
+            ". A ChangedReplay differs from what the same cause enqueued before a restore, so applying it can book \
+             the same thing twice",
+        ),
+        (GateKind::KeyExpired, ". A KeyExpired may have been executed by its provider"),
+    ];
+
+    let Comparison { totals, gates, .. } = comparison;
+    let (ignored, gates): (Vec<_>, Vec<_>) = gates.iter().partition(|gate| is_ignored(gate));
+    let ignored_late = ignored.iter().filter(|gate| gate.is_late).count() as u64;
+    let ignored_others = ignored.len() as u64 - ignored_late;
+    let gate_kinds: BTreeSet<_> = gates.iter().filter(|gate| !gate.is_late).filter_map(|gate| gate.kind).collect();
+    let dangers: String = DANGERS.iter().filter(|(kind, _)| gate_kinds.contains(kind)).map(|(_, text)| *text).collect();
+
     let consumer = &link.consumer.locator;
     let list = consumer.command(if link.has_inbox { "blocked" } else { "consumer late" });
     let list = format!("{list} lists each once those ahead of it are handled, and says what to check");
     let late = format!("stored as gates behind a later message: {list}");
-    let gated = format!(
-        "stored as gates: {list}. A ChangedReplay differs from what the same cause enqueued before the restore, \
-         so applying it can book the same thing twice. A KeyExpired may have been executed by its provider"
-    );
+    let gated = format!("stored as gates{}: {list}{dangers}", named_kinds(&gate_kinds));
     let unapplied = format!(
         "done, but the handler's response and its record disagree: run {} for the remedy",
         consumer.command("verify")
     );
     let kinds = [
-        (Topic::Late, totals.late, late),
-        (Topic::Gated, totals.gated, gated),
+        (Topic::Late, totals.late - ignored_late, late),
+        (Topic::Gated, totals.gated - ignored_others, gated),
         (Topic::Unapplied, totals.unapplied, unapplied),
     ];
-    counted(kinds)
+    counted(kinds).collect()
 }
 
 pub(super) fn held(backfill: &Backfill, destination: &str) -> Decision {

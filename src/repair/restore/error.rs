@@ -11,6 +11,12 @@ pub(crate) enum RestoreError {
     /// A step failed.
     #[error("{subject}: {cause}")]
     Failed { subject: String, cause: String },
+    /// The outbox or inbox with this subject may have lost what the command has compared or stored.
+    #[error(
+        "{0}: its database has restarted or failed over meanwhile, and may have lost what this command has stored: \
+         repeat the command, which stores that again in order"
+    )]
+    OtherServer(String),
     #[error("interrupted: repeat the command, which continues where it stopped and releases what it holds")]
     Interrupted,
 }

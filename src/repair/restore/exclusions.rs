@@ -1,4 +1,5 @@
-//! Ends the waits for messages that a backfill leaves out on purpose, so that they are never applied.
+//! Tells the inbox of the messages that a backfill leaves out on purpose, so that it waits for them neither now nor
+//! when a successor names them.
 //!
 //! Such a message can hide a lost one before it. So this step follows the backfill, and trusts only the comparison
 //! after that (P10).
@@ -14,7 +15,7 @@ use crate::store::failed;
 const PER_STATEMENT: usize = 20;
 
 impl Backfill {
-    /// Compares again if it has ended a wait.
+    /// Compares again if there were any.
     pub(super) async fn exclude(&mut self, mandate: Mandate<'_>, stop: &CancellationToken) -> Result<(), RestoreError> {
         let (link, survey) = (&self.link, &self.comparison.survey);
         let exclusions: Vec<_> = survey.exclusions().iter().filter(|it| !survey.hides_loss(it)).collect();
@@ -42,16 +43,22 @@ impl Backfill {
             if stop.is_cancelled() {
                 return Err(RestoreError::Interrupted);
             }
-            let (aggregates, ids): (Vec<_>, Vec<_>) = batch.iter().map(|it| (it.aggregate_id.as_str(), it.id)).unzip();
+            let (aggregates, ids, discarded_types): (Vec<_>, Vec<_>, Vec<_>) =
+                batch.iter().map(|it| (it.aggregate_id.as_str(), it.id, it.discarded_type.as_deref())).collect();
             let query = sqlx::query_file_scalar!(
                 "src/repair/restore/sql/exclude.sql",
+                self.server.as_str(),
                 link.source,
                 &aggregates as &[&str],
-                &ids
+                &ids,
+                &discarded_types as &[Option<&str>]
             );
-            let excluded =
-                query.fetch_one(link.consumer.store.executor()).await.map_err(failed("exclude awaited messages"));
-            self.report.excluded += excluded.map_err(at(&link.subject))?.unsigned_abs();
+
+            let excluded = query.fetch_one(link.consumer.store.executor()).await.map_err(failed("exclude messages"));
+            let Some(excluded) = excluded.map_err(at(&link.subject))? else {
+                return Err(RestoreError::OtherServer(link.subject.clone()));
+            };
+            self.report.excluded += excluded.unsigned_abs();
         }
         self.compare(stop).await
     }

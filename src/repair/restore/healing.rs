@@ -7,6 +7,7 @@ use super::error::{RestoreError, at};
 use super::link::Link;
 use crate::inspect;
 use crate::inspect::audit::AuditFilter;
+use crate::model::server::ServerKey;
 use crate::registry::consumers::Consumer;
 use crate::registry::consumers::healing::{self, Trust};
 use crate::store::StoreError;
@@ -47,8 +48,10 @@ impl DirectRoute {
     }
 
     /// Ends the inbox's wait. If the route is held, it prevents the wait that would follow its release.
-    pub(super) async fn approve(&self, link: &Link) -> Result<(), RestoreError> {
-        watermark::approve(&link.consumer.store, &self.watermark_id).await.map_err(at(&link.subject))
+    pub(super) async fn approve(&self, link: &Link, server: &ServerKey) -> Result<(), RestoreError> {
+        let approving = watermark::approve(&link.consumer.store, &self.watermark_id, server);
+        let is_approved = approving.await.map_err(at(&link.subject))?;
+        if is_approved { Ok(()) } else { Err(RestoreError::OtherServer(link.subject.clone())) }
     }
 }
 

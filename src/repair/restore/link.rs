@@ -8,9 +8,10 @@ use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 
 use super::error::{RestoreError, at};
+use super::gates::{self, InboxGate};
 use super::incomplete::Incomplete;
 use super::request::{Filter, Overrides};
-use super::survey::{Question, Survey};
+use super::survey::{Question, Survey, TopicFilters};
 use super::syntax::Syntax;
 use crate::message::MessageId;
 use crate::model::event_type::unversioned;
@@ -47,6 +48,8 @@ pub(super) struct Link {
     pub(super) overrides: Overrides,
     /// As of the last [`read_waits`](Self::read_waits).
     pub(super) waits: Arc<Waits>,
+    /// The subscriptions that have been read so far.
+    pub(super) topic_filters: TopicFilters,
 }
 
 /// One side of a link.
@@ -92,6 +95,10 @@ pub(super) struct Comparison {
     pub(super) survey: Survey,
     pub(super) totals: Totals,
     pub(super) incomplete: Incomplete,
+    /// Empty unless the consumer has an inbox.
+    pub(super) gates: Vec<InboxGate>,
+    /// The highest id among the messages that it judges. Later ones are live traffic.
+    pub(super) last_judged_id: MessageId,
     /// The messages that only the consumer has, each with its aggregate type if an inbox still has that.
     pub(super) unknown: BTreeMap<MessageId, Option<String>>,
     /// By event type: the absent messages that the inbox may have discarded before it took that type.
@@ -130,7 +137,7 @@ impl Link {
             Reconciliation::start_described(&self.producer.store, &self.consumer.store, scope, description, names)
                 .await;
 
-        let mut reconciliation = started.map_err(|error| self.failed(&error))?.observing_older();
+        let mut reconciliation = started.map_err(|error| self.failed(&error))?.observing_older().observing_discards();
         if let Some(histories) = &self.histories {
             reconciliation = reconciliation.of_histories(histories.clone());
         }
@@ -208,12 +215,15 @@ impl Link {
         let expectation = reconciliation.expectation().clone();
         let mut survey = Survey::new(&self.filter, expectation, Arc::clone(&self.waits), began_at);
         survey.judges_only_sent = self.is_repair();
+        survey.includes_filtered = self.overrides.includes_filtered;
         survey.expect_event_types(&reconciliation.listed_event_types());
         let discards = reconciliation.past_discards().clone();
 
         let mut unknown = BTreeMap::new();
         let mut once_discarded = BTreeMap::<_, u64>::new();
         let mut incomplete = Incomplete::default();
+        let mut gates = Vec::new();
+        let mut last_judged_id = 0;
         let mut observe = |observation: Observation<'_>| {
             let Observation { message, standing } = observation;
             let is_lost = matches!(standing, MessageStanding::Absent { is_owed: false, .. });
@@ -223,15 +233,22 @@ impl Link {
             if survey.may_need_backfill(observation) {
                 incomplete.add(&message.aggregate_id);
             }
+            if survey.may_be_lost(message) {
+                last_judged_id = last_judged_id.max(message.id);
+            }
             survey.add(observation);
         };
         while let Some(differences) = self.differences(&mut reconciliation, stop, &mut observe).await? {
+            if self.has_inbox {
+                let found = gates::in_inbox(&self.consumer.store, &self.source, &differences).await;
+                gates.extend(found.map_err(at(&self.subject))?);
+            }
             let ids = differences.into_iter().filter(|it| it.kind == Kind::Unknown).flat_map(|it| it.ids);
             unknown.extend(self.with_types(ids.collect()).await?);
         }
 
         let totals = reconciliation.finish().await.map_err(|error| self.failed(&error))?;
-        Ok(Comparison { survey, totals, incomplete, unknown, once_discarded })
+        Ok(Comparison { survey, totals, incomplete, gates, last_judged_id, unknown, once_discarded })
     }
 
     /// What the errors of a reconciliation call the settings of this command.

@@ -6,9 +6,11 @@ use chrono::{DateTime, Utc};
 
 use super::discards::RestoredList;
 use super::error::{RestoreError, at};
+use super::fence;
 use super::report::{Decision, Kind, SchemaReport, Topic};
 use super::request::{Mandate, Request};
 use crate::model::locator::Locator;
+use crate::model::server::ServerKey;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store, StoreError, failed};
 use crate::{inbox, inspect, operator, schema};
@@ -27,6 +29,10 @@ pub(super) struct Local {
     pub(super) login: Login,
     pub(super) locator: Locator,
     pub(super) store: Store,
+    /// The server that it had before anything was compared.
+    pub(super) server: ServerKey,
+    /// When the command began, by this database's clock.
+    pub(super) opened_at: DateTime<Utc>,
     pub(super) report: SchemaReport,
     /// Empty for an outbox, and until [`read_senders`](Self::read_senders).
     pub(super) senders: Vec<Sender>,
@@ -150,6 +156,9 @@ impl Local {
             return Err(denied());
         }
 
+        let server = fence::server_key(&store, &subject).await?;
+        let opened_at = inspect::access(&store).await.map_err(at(&subject))?.now;
+
         let list = RestoredList::read(&store, request.event_types.get(&name)).await.map_err(at(&subject))?;
         if let Some(problem) = list.outdated(&locator) {
             return Err(at(&subject)(problem));
@@ -170,10 +179,21 @@ impl Local {
             login,
             locator,
             store,
+            server,
+            opened_at,
             report,
             senders: Vec::new(),
             list,
         })
+    }
+
+    /// Fails if what the command has read or written so far may be undone.
+    pub(super) async fn ensure_same_server(&self) -> Result<(), RestoreError> {
+        if fence::server_key(&self.store, &self.subject).await? == self.server {
+            Ok(())
+        } else {
+            Err(RestoreError::OtherServer(self.subject.clone()))
+        }
     }
 
     /// Reads every record of an inbox.

@@ -8,6 +8,7 @@ use super::link::{Link, LinkEnd, LinkPurpose};
 use super::local::{self, Local};
 use super::report::{Decision, Kind, Topic, listed};
 use super::request::{Filter, Peer, Request};
+use super::survey::TopicFilters;
 use super::syntax::Syntax;
 use crate::model::locator::Locator;
 use crate::model::shell::shell_word;
@@ -106,6 +107,7 @@ fn inbound(request: &Request, peer: &Peer, (store, source): (&Store, &str), loca
         excluded_before: peer.excluded_before,
         overrides: request.overrides,
         waits: Arc::default(),
+        topic_filters: TopicFilters::default(),
     }
 }
 
@@ -183,6 +185,7 @@ pub(super) async fn consumers(request: &Request, locals: &[Local]) -> Result<Vec
             excluded_before: peer.excluded_before,
             overrides: request.overrides,
             waits: Arc::default(),
+            topic_filters: TopicFilters::default(),
         });
     }
     Ok(links)

@@ -9,6 +9,8 @@
 //!
 //! It judges only the messages that were done when it began, so live traffic does not affect its result.
 //!
+//! A gate counts against it only if it has stored that message.
+//!
 //! It completes the aggregates that wait through a queue even while a question about other messages is open.
 //!
 //! It can compare only the aggregates that a schedule has [reported](super::reported). But a message that is stored in
@@ -27,8 +29,9 @@ use super::local::Local;
 use super::report::{BackfillReport, Decision, Topic};
 use super::request::{Mandate, Request};
 use super::syntax::Syntax;
-use super::{Restore, decisions, peers, reported, waits};
+use super::{Restore, decisions, peers, placement, reported, waits};
 use crate::inbox::restores;
+use crate::registry::receivers;
 use crate::repair::reconcile::absent::awaited_counts;
 use crate::repair::reconcile::{Difference, Kind, MessageStanding, Observation, Reason};
 use crate::repair::resend::Wait;
@@ -65,6 +68,8 @@ pub(crate) struct RepairedRoute {
     pub(crate) overtaken: u64,
     /// Gates that have arrived late.
     pub(crate) late: u64,
+    /// Other gates, however old.
+    pub(crate) gated: u64,
     /// In a plan: the first of the missing messages.
     pub(crate) differences: Vec<Difference>,
 }
@@ -75,13 +80,22 @@ impl RepairReport {
         self.backfills.iter().filter(|it| !it.backfill.is_blocked).map(|it| it.backfill.missing).sum()
     }
 
-    /// How many waits the plan ends without their message.
+    /// How many messages the plan lets the inbox go on without.
     pub(crate) fn to_exclude(&self) -> u64 {
         self.backfills.iter().filter(|it| !it.backfill.is_blocked).map(|it| it.backfill.to_exclude).sum()
     }
 
     pub(crate) fn has_work(&self) -> bool {
         self.to_store() + self.to_exclude() > 0 || self.backfills.iter().any(|it| it.backfill.resumes.is_some())
+    }
+
+    /// The last line of a result without decisions.
+    pub(crate) fn conclusion(&self) -> &'static str {
+        if self.backfills.iter().any(|route| route.late + route.gated > 0) {
+            "all messages are back, and the gates in the notes still need an operator"
+        } else {
+            "all messages are back: no difference"
+        }
     }
 
     /// Adds what an earlier pass of the same repair has found and stored.
@@ -195,6 +209,8 @@ impl Repair {
         for (route, backfill) in report.backfills.iter_mut().zip(&self.restore.backfills) {
             route.differences = first_missing(backfill, stop).await?;
         }
+        report.notes.extend(placement::note(&self.restore.locals[0]).await?);
+        self.restore.ensure_same_servers().await?;
         Ok(report)
     }
 
@@ -207,6 +223,7 @@ impl Repair {
         count_paid: impl FnMut(u64),
     ) -> Result<RepairReport, RestoreError> {
         // The operator may have taken long to confirm.
+        self.restore.ensure_same_servers().await?;
         for backfill in &mut self.restore.backfills {
             backfill.read_route().await?;
             ensure_no_wait(backfill)?;
@@ -223,7 +240,10 @@ impl Repair {
 
         let awaited = awaited_sources(&self.restore.locals[0]).await?;
         self.other_sources.retain(|source| awaited.contains(source));
-        Ok(self.report(judge_result))
+
+        let mut report = self.report(judge_result);
+        report.notes.extend(placement::note(&self.restore.locals[0]).await?);
+        Ok(report)
     }
 
     /// Whether the inbox has got another server since it should have had a message that it lacks.
@@ -252,6 +272,7 @@ impl Repair {
                 held: comparison.survey.counts().held,
                 overtaken: if backfill.extent() == Extent::Waiting { 0 } else { comparison.survey.counts().overtaken },
                 late: comparison.totals.late,
+                gated: comparison.totals.gated,
                 differences: Vec::new(),
             });
 
@@ -261,6 +282,7 @@ impl Repair {
             report.decisions.extend(judge(backfill));
             report.decisions.extend(decisions::of_held_predecessors(link, comparison));
 
+            report.notes.extend(decisions::unrelated_gates(backfill));
             report.notes.extend(decisions::once_discarded(link, comparison));
             report.notes.extend(decisions::only_reported(link));
             report.notes.extend(decisions::still_being_sent(link, comparison));
@@ -277,6 +299,10 @@ impl Repair {
 
 async fn plan_backfill(link: Link, inbox: &Local, stop: &CancellationToken) -> Result<Backfill, RestoreError> {
     let mut backfill = Box::pin(Backfill::plan(link, inbox, None, stop)).await?.trusting_its_event_types();
+    if !backfill.link.overrides.needs_no_receivers {
+        backfill.has_stopped_receivers = receivers::have_stopped(&inbox.store).await.map_err(at(&inbox.subject))?;
+    }
+
     if backfill.extent() == Extent::Waiting {
         backfill.report.missing = Box::pin(count_selected(&backfill, stop)).await?;
     }
@@ -303,7 +329,8 @@ async fn plan_reported(
 ) -> Result<Backfill, RestoreError> {
     reported::narrow(&mut link, declared_inbox, stop).await?;
     if link.histories.is_none() {
-        return plan_all(link, inbox, "no running schedule has finished a full comparison", stop).await;
+        return plan_all(link, inbox, "no running schedule has finished a full comparison that can be read", stop)
+            .await;
     }
 
     let backfill = plan_backfill(link, inbox, stop).await?;

@@ -69,14 +69,14 @@ pub(crate) struct BackfillReport {
     pub(crate) left_out: BTreeSet<String>,
     /// When the plan was made.
     pub(crate) missing: u64,
-    /// The awaited messages that are left out on purpose, when the plan was made.
+    /// The messages that are left out on purpose, and that the inbox waits or would wait for, when the plan was made.
     pub(crate) to_exclude: u64,
     /// Whether a decision prevents the backfill.
     pub(crate) is_blocked: bool,
     /// An interrupted resend, which is completed first.
     pub(crate) resumes: Option<i64>,
     pub(crate) resent: u64,
-    /// The waits that have ended without their message.
+    /// The messages that the inbox now goes on without.
     pub(crate) excluded: u64,
 }
 
@@ -131,6 +131,8 @@ pub(crate) enum Topic {
     LeftOut,
     Awaited,
     Gone,
+    NoReceiver,
+    Dead,
     Missing,
     Unsent,
     Held,
@@ -149,15 +151,18 @@ impl Topic {
                 Action::Answer
             }
             Self::NoInbox | Self::ForeignSource | Self::Gap | Self::Unknown | Self::Ids => Action::Repair,
-            Self::Late | Self::Gated | Self::Unapplied => Action::Review,
-            Self::Held | Self::Gone => Action::Run,
+            Self::Dead | Self::Late | Self::Gated | Self::Unapplied => Action::Review,
+            Self::Held | Self::Gone | Self::NoReceiver => Action::Run,
             Self::Missing | Self::Unsent | Self::Replaying => Action::Wait,
         }
     }
 
     /// Whether an inbox may still get lost messages, so that new ones must wait.
     pub(super) const fn delays_receivers(self) -> bool {
-        matches!(self, Self::NoProducer | Self::ForeignSource | Self::Unclear | Self::Moved | Self::Missing)
+        matches!(
+            self,
+            Self::NoProducer | Self::ForeignSource | Self::Unclear | Self::Moved | Self::Dead | Self::Missing
+        )
     }
 }
 
@@ -174,6 +179,8 @@ impl From<Topic> for &str {
             Topic::LeftOut => "left_out",
             Topic::Awaited => "awaited",
             Topic::Gone => "gone",
+            Topic::NoReceiver => "no_receiver",
+            Topic::Dead => "dead",
             Topic::Missing => "missing",
             Topic::Unsent => "unsent",
             Topic::Held => "held",

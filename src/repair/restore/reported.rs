@@ -7,12 +7,13 @@
 use std::collections::BTreeSet;
 
 use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
 use super::error::{RestoreError, at};
 use super::link::{Link, LinkPurpose, ScheduledScope};
 use crate::message::MessageId;
 use crate::repair::reconcile::pair::Stores;
-use crate::repair::reconcile::reported::{Reported, precedents, reported};
+use crate::repair::reconcile::reported::{Reported, precedents, reported, sent_since};
 use crate::repair::reconcile::{
     ComparedMessages, Coverage, Histories, Kind, MessageStanding, Observation, Reconciliation,
 };
@@ -30,7 +31,11 @@ pub(super) async fn narrow(
     declared_inbox: Option<&str>,
     stop: &CancellationToken,
 ) -> Result<(), RestoreError> {
-    let Reported { possibly_missing, mut coverages, has_unseen_server, .. } = schedules(link, declared_inbox).await?;
+    let Reported { possibly_missing, mut coverages, has_unseen_server, has_unreadable, .. } =
+        schedules(link, declared_inbox).await?;
+    if has_unreadable {
+        warn!(route = link.subject, "the progress of a schedule cannot be read, so no schedule narrows this repair");
+    }
 
     for coverage in &mut coverages {
         prefer_options(coverage, link);
@@ -77,7 +82,9 @@ async fn choose_histories(
     possibly_missing: ComparedMessages,
     stop: &CancellationToken,
 ) -> Result<Histories, RestoreError> {
-    let reported = differing(link, link.start().await?.selecting(possibly_missing), stop).await?;
+    let reconciliation = link.start().await?;
+    let discards_types = !reconciliation.listed_event_types().is_empty();
+    let reported = differing(link, reconciliation.selecting(possibly_missing), stop).await?;
     let mut histories = Histories { aggregates: reported.aggregates, precedents: BTreeSet::new() };
     histories.aggregates.extend(link.waits.awaited().values().map(|awaited| awaited.aggregate_id.clone()));
     let in_histories = differing(link, link.start().await?.of_histories(histories.clone()), stop).await?;
@@ -87,6 +94,13 @@ async fn choose_histories(
     for first_id in BTreeSet::from(first_ids) {
         let received = precedents(&link.consumer.store, &link.source, first_id).await;
         histories.precedents.extend(received.map_err(at(&link.subject))?);
+    }
+
+    // No schedule reports a lost message that the inbox would have discarded. So it reads all that was sent since
+    // the last arrivals before the loss.
+    if discards_types {
+        let since_loss = sent_since(&link.producer.store, &histories.precedents).await.map_err(at(&link.subject))?;
+        histories.aggregates.extend(differing(link, link.start().await?.selecting(since_loss), stop).await?.aggregates);
     }
     Ok(histories)
 }
@@ -105,6 +119,9 @@ async fn differing(
                 standing,
                 MessageStanding::Absent { .. } | MessageStanding::Held | MessageStanding::LostBehindHeld
             );
+            if matches!(standing, MessageStanding::Unnoted { .. }) && link.waits.had_joined(message) {
+                found.aggregates.insert(message.aggregate_id.clone());
+            }
             if is_absent && !expectation.intent(message).is_excluded() {
                 found.aggregates.insert(message.aggregate_id.clone());
                 found.first_absent_id = Some(found.first_absent_id.map_or(message.id, |id| id.min(message.id)));

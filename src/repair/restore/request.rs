@@ -32,7 +32,12 @@ pub(crate) struct Request {
 
 /// What a backfill does only if the operator says so.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct Overrides {
+    /// It stores a topic's messages, whatever the subscription filters on.
+    pub(crate) includes_filtered: bool,
+    /// A repair stores a broker's messages, although the inbox's receivers have stopped.
+    pub(crate) needs_no_receivers: bool,
     /// It stores what a fixed start, an acknowledged discard or an earlier repair excludes.
     pub(crate) includes_excluded: bool,
     /// It stores an aggregate's later messages, although the operator's filter leaves out an earlier one.

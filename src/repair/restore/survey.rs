@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chrono::{DateTime, SecondsFormat, Utc};
+use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 
 use self::order::Order;
 use super::report::listed;
@@ -20,12 +20,20 @@ use crate::repair::reconcile::waits::{Awaited, Waits};
 use crate::repair::reconcile::{Expectation, Intent, MessageStanding, Observation, UNRECORDED, Written, reaches};
 use crate::transport::Kind;
 use crate::transport::inbox::members;
+use crate::transport::sns::subscriber::SubscriberFilter;
 
+mod filters;
 mod gaps;
 mod order;
 mod takeover;
 
 const MAX_STREAMS: usize = 100_000;
+
+/// An inbox may forget a discard after this long, and then does not wait for it either.
+const DISCARD_MEMORY: TimeDelta = TimeDelta::days(30);
+
+/// By the name that holds have for the topic.
+pub(super) type TopicFilters = BTreeMap<String, SubscriberFilter>;
 
 /// Messages that all reach the same consumers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -113,6 +121,10 @@ pub(super) struct Survey {
     began_at: DateTime<Utc>,
     /// Whether a message that was still being sent at that time is left out.
     pub(super) judges_only_sent: bool,
+    /// `None` unless the subscriptions are read, as they are for a backfill.
+    pub(super) topic_filters: Option<TopicFilters>,
+    /// The operator wants a topic's messages, whatever filters them.
+    pub(super) includes_filtered: bool,
     streams: BTreeMap<Stream, Counts>,
     /// The destinations from which the consumer has a message, each with the aggregate types.
     heard: BTreeMap<String, BTreeSet<String>>,
@@ -140,6 +152,8 @@ impl Survey {
             order: Order::default(),
             began_at,
             judges_only_sent: false,
+            topic_filters: None,
+            includes_filtered: false,
             streams: BTreeMap::new(),
             heard: BTreeMap::new(),
             last_received: None,
@@ -162,7 +176,11 @@ impl Survey {
         }
 
         let stream = self.stream(message);
-        self.order.add(Observation { message, standing }, &stream, &self.waits);
+        let may_be_lost = self.may_be_lost(message);
+        let is_note_expired = message.done_at.is_some_and(|sent_at| self.began_at - sent_at > DISCARD_MEMORY);
+        if standing != (MessageStanding::Unnoted { is_discarded: true }) || !is_note_expired {
+            self.order.add(Observation { message, standing }, &stream, &self.waits, may_be_lost);
+        }
         if matches!(standing, MessageStanding::Received | MessageStanding::OlderReceived)
             && self.waits.get(message).is_some()
         {
@@ -176,7 +194,6 @@ impl Survey {
         self.unused.event_types.retain(|name| !covers(name, &message.event_type));
 
         let tried_at = message.first_tried_at.or(message.done_at);
-        let may_be_lost = self.may_be_lost(message);
 
         match standing {
             MessageStanding::Unsent if may_be_lost && stream.has_wanted_type && self.may_have_arrived(message) => {
@@ -224,6 +241,7 @@ impl Survey {
             | MessageStanding::Absent { .. }
             | MessageStanding::LostBehindHeld
             | MessageStanding::Excluded
+            | MessageStanding::Unnoted { .. }
             | MessageStanding::OlderReceived
             | MessageStanding::OlderAbsent => {}
         }
@@ -284,7 +302,7 @@ impl Survey {
                 return Verdict::UnknownDestination;
             }
         }
-        if self.waits.is_off() && (stream.event_type.is_some() || stream.destination.starts_with("sns:")) {
+        if self.filter_doubt(stream).is_some() {
             return Verdict::OpaqueFilter;
         }
         // A filter can also read headers and bodies, so a received event type alone proves nothing.
@@ -329,6 +347,15 @@ impl Survey {
     /// Whether no later message of its aggregate may be stored before the operator has answered for this one.
     pub(super) fn is_in_doubt(&self, observation: Observation<'_>) -> bool {
         is_in_doubt(&self.waits, observation)
+    }
+
+    /// Whether the consumer is meant to have this absent message, however the open questions are answered.
+    pub(super) fn is_surely_lost(&self, observation: Observation<'_>) -> bool {
+        let Observation { message, standing } = observation;
+        matches!(standing, MessageStanding::Absent { other_source: None, .. })
+            && self.is_meant(message)
+            && !self.is_in_doubt(observation)
+            && (had_joined(&self.waits, observation) || self.had_received_by(message.done_at))
     }
 
     fn had_received_by(&self, time: Option<DateTime<Utc>>) -> bool {
@@ -450,6 +477,7 @@ impl Survey {
         let blocking = [
             self.overflow(),
             self.typos(),
+            self.unread_filter(),
             self.filtered(syntax),
             self.renamed(syntax),
             self.older(syntax),
@@ -508,19 +536,7 @@ impl Survey {
             )
         };
         Some(format!(
-            "it lacks {count} of the messages for {}, which its subscription may filter. {advice}. A filter on \
-             anything but types needs `outbox resend missing`",
-            listed(streams.iter().map(|stream| &stream.destination))
-        ))
-    }
-
-    fn opaquely_filtered(&self) -> Option<String> {
-        let (streams, count) = self.lacking(Verdict::OpaqueFilter)?;
-        Some(format!(
-            "{count} of the messages for {} are left out, since an inbox that does not wait for predecessors may be \
-             behind a filter on a header or the body. Remove the filtered ones from a report of `outbox reconcile \
-             --json`, and run `outbox resend missing --from report.jsonl --destination URL --reason TEXT`. If \
-             there is no such filter, set `wait-for-predecessors = true`, and migrate",
+            "it lacks {count} of the messages for {}, which its subscription may filter. {advice}",
             listed(streams.iter().map(|stream| &stream.destination))
         ))
     }

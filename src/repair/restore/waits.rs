@@ -38,7 +38,11 @@ pub(super) fn of_result(backfill: &Backfill) -> Vec<Decision> {
         awaited
     };
 
-    let unsent = named(&still_awaited(AtProducer::Unsent)).map(|named| {
+    // Another decision names the gates.
+    let dead: BTreeSet<_> = backfill.producer_gates.iter().map(|gate| &gate.aggregate_id).collect();
+    let mut unsent = still_awaited(AtProducer::Unsent);
+    unsent.retain(|(_, awaited)| !dead.contains(&awaited.aggregate_id));
+    let unsent = named(&unsent).map(|named| {
         let text = format!(
             "it waits for {named}, which the producer has not recorded as sent: resolve any gate that {} shows, and \
              repeat this command",

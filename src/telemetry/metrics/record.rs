@@ -124,6 +124,10 @@ pub(crate) fn consumer_url_missing(variable: &str, is_missing: bool) {
     series!(gauge, super::RECONCILE_URL_MISSING.name, "variable" => variable.to_owned()).set(f64::from(is_missing));
 }
 
+pub(crate) fn receivers_stopped(have_stopped: bool) {
+    series!(gauge, super::RECONCILE_RECEIVERS_STOPPED.name).set(f64::from(have_stopped));
+}
+
 pub(crate) fn differences_found(differences: &[(&'static str, u64)]) {
     for &(kind, messages) in differences {
         series!(gauge, RECONCILE_DIFFERENCES.name, "kind" => kind).set(messages as f64);

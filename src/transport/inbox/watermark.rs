@@ -87,11 +87,13 @@ pub(crate) async fn write(
     query.fetch_one(inbox.executor()).await.map_err(failed("write the watermark of an inbox"))
 }
 
-/// Lets the producer's dispatchers accept the inbox's present server, whatever it has lost.
+/// Lets the producer's dispatchers accept the inbox's present server, whatever it has lost. Returns false, and
+/// writes nothing, if the inbox has another key.
 #[cfg(feature = "cli")]
-pub(crate) async fn approve(inbox: &Store, id: &str) -> Result<(), StoreError> {
-    let query = sqlx::query_file_scalar!("src/transport/inbox/sql/watermark_approve.sql", id);
-    query.fetch_one(inbox.executor()).await.map(drop).map_err(failed("let a direct route resume"))
+pub(crate) async fn approve(inbox: &Store, id: &str, key: &ServerKey) -> Result<bool, StoreError> {
+    let query = sqlx::query_file_scalar!("src/transport/inbox/sql/watermark_approve.sql", id, key.as_str());
+    let approved = query.fetch_optional(inbox.executor()).await.map_err(failed("let a direct route resume"))?;
+    Ok(approved.is_some())
 }
 
 /// Those of these messages, given by aggregate and id, that the inbox has from none of these sources.

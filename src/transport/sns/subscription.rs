@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use aws_sdk_sns::Client;
 use futures::future::join_all;
 
+use super::filter::attribute_names;
+use crate::message::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 use crate::transport::aws::failure::Failed;
 
 pub(super) struct Subscription {
@@ -58,6 +60,16 @@ impl Subscription {
 
     pub(super) fn has_body_filter(&self) -> bool {
         self.get("FilterPolicy").is_some() && self.get("FilterPolicyScope") == Some("MessageBody")
+    }
+
+    /// What its filter reads besides a message's types, such as `the body`.
+    pub(super) fn opaque_subject(&self) -> Option<String> {
+        let is_type = |name: &String| [EVENT_TYPE, AGGREGATE_TYPE].contains(&name.as_str());
+        let names = self.attribute_filter().map_or_default(attribute_names);
+        match names.iter().find(|name| !is_type(name)) {
+            Some(name) => Some(format!("the attribute {name:?}")),
+            None => self.has_body_filter().then(|| "the body".to_owned()),
+        }
     }
 
     /// Its filter policy, if that applies to message attributes.

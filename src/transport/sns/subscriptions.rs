@@ -5,7 +5,7 @@ use futures::future::join_all;
 
 use super::filter::{attribute_names, obstacle};
 use super::subscription::Subscription;
-use crate::message::validation::{AGGREGATE_TYPE, EVENT_TYPE, OUTBOX_ID};
+use crate::message::validation::OUTBOX_ID;
 use crate::model::check::{Check, State};
 use crate::model::outcome::Trouble;
 use crate::transport::aws::classify::{ErrorClass, Failure, cause};
@@ -45,13 +45,7 @@ pub(super) async fn checks(
 /// An inbox knows only the types of a predecessor, so it would wait for one that any other filter has dropped. This
 /// is no warning, since the topic does not show whether an inbox reads the queue, or with which setting.
 fn opaque_filter(subscription: &Subscription) -> Option<Check> {
-    let is_type = |name: &String| [EVENT_TYPE, AGGREGATE_TYPE].contains(&name.as_str());
-    let names = subscription.attribute_filter().map_or_default(attribute_names);
-    let subject = match names.iter().find(|name| !is_type(name)) {
-        Some(name) => format!("the attribute {name:?}"),
-        None => subscription.has_body_filter().then(|| "the body".to_owned())?,
-    };
-
+    let subject = subscription.opaque_subject()?;
     let queue = subscription.queue();
     let finding =
         format!("{queue} filters on {subject}, so an inbox that reads it needs `wait-for-predecessors = false`");

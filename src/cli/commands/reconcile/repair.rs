@@ -55,6 +55,12 @@ pub(super) struct RepairArgs {
     /// that too; --yes does not say that
     #[arg(long, help_heading = REPAIR, requires = "repair")]
     not_taken_over: bool,
+    /// Store an SNS topic's messages even if the subscription filters on a header or the body, or cannot be read
+    #[arg(long, help_heading = REPAIR, requires = "repair")]
+    include_filtered: bool,
+    /// Store messages even if the inbox's receivers have stopped, so that they may only be waiting in its queue
+    #[arg(long, help_heading = REPAIR, requires = "repair")]
+    without_receivers: bool,
     /// Reason for the audit log
     #[arg(long, help_heading = REPAIR, value_name = "TEXT", value_parser = not_blank, requires = "repair")]
     reason: Option<String>,
@@ -212,6 +218,8 @@ pub(super) async fn request(jobs: &[Job], args: &RepairArgs) -> anyhow::Result<(
         ignored_schemas: [].into(),
         event_types: BTreeMap::new(),
         overrides: Overrides {
+            includes_filtered: args.include_filtered,
+            needs_no_receivers: args.without_receivers,
             includes_excluded: jobs[0].pair.scope.includes_excluded,
             allows_gaps: args.allow_gaps,
             is_first_consumer: args.not_taken_over,
@@ -316,7 +324,7 @@ fn outcomes(result: &RepairReport) -> impl Iterator<Item = Option<String>> {
 }
 
 fn result_text(result: &RepairReport) -> String {
-    let closing = text::decisions("left to do", &result.decisions).or_else(|| Some("no difference".to_owned()));
+    let closing = text::decisions("left to do", &result.decisions).or_else(|| Some(result.conclusion().to_owned()));
     paragraphs(outcomes(result).chain([text::notes(&result.notes), closing]))
 }
 

@@ -55,7 +55,7 @@ pub(in crate::cli::commands) fn step(backfill: &BackfillReport) -> String {
         count => format!("backfill {}", messages(count)),
     };
     let exclusion = match backfill.to_exclude {
-        count if count > 0 && !backfill.is_blocked => format!(", and stop waiting for {} left out", messages(count)),
+        count if count > 0 && !backfill.is_blocked => format!(", and go on without {} left out", messages(count)),
         _ => String::new(),
     };
     format!("{}: {resume}{action}{exclusion}{}", route(backfill), selection(backfill))

@@ -46,7 +46,11 @@ fn of_mail(is_declared: bool) -> Expectation {
 }
 
 fn in_the_file(destination: &str) -> Description {
-    let file = FileLink { destinations: [destination.to_owned()].into(), aggregate_types: ["order".to_owned()].into() };
+    let file = FileLink {
+        destinations: [destination.to_owned()].into(),
+        aggregate_types: ["order".to_owned()].into(),
+        ..FileLink::default()
+    };
     Description { file: Some(file), ..Description::default() }
 }
 

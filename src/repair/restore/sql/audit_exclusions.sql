@@ -1,4 +1,4 @@
--- Called by restore::exclusions. Audits that operator $3 excludes $2 awaited messages of the aggregates $5 from the inbox $1.
+-- Called by restore::exclusions. Audits that operator $3 excludes $2 messages of the aggregates $5 from the inbox $1.
 -- Locks nothing.
 -- Never zero rows: it is written.
 INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)

@@ -9,12 +9,17 @@ use chrono::{DateTime, Utc};
 
 use super::{Question, Stream, Survey, Syntax, Verdict, earlier, had_joined, is_in_doubt};
 use crate::message::MessageId;
+use crate::model::event_type::unversioned;
 use crate::repair::reconcile::waits::Waits;
 use crate::repair::reconcile::{MessageStanding, Observation};
 use crate::repair::restore::report::listed;
 
 /// How many aggregates a question names for each pair of streams.
 const EXAMPLES: usize = 3;
+
+/// These bound the memory. A repeated command finds the rest.
+const MAX_EXCLUSIONS: usize = 100_000;
+const MAX_BEHIND_UNSENT: usize = 10_000;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Order {
@@ -24,6 +29,8 @@ pub(super) struct Order {
     /// The messages that the operator's `since` leaves out.
     older: BTreeMap<Stream, Older>,
     exclusions: Vec<Exclusion>,
+    /// By aggregate and stream: how many missing messages follow one that the producer has yet to send.
+    behind_unsent: BTreeMap<String, BTreeMap<Stream, u64>>,
 }
 
 /// What the aggregate that is being read lacks so far.
@@ -53,13 +60,23 @@ struct Older {
     had_joined: bool,
 }
 
-/// An awaited message that is left out on purpose.
+/// A message that is left out on purpose. The inbox waits for it, or would do so once a successor names it.
 #[derive(Clone, Debug)]
 pub(in crate::repair::restore) struct Exclusion {
     pub(in crate::repair::restore) aggregate_id: String,
     pub(in crate::repair::restore) id: MessageId,
+    /// Its type without a version, if the inbox is to note it as a discard.
+    pub(in crate::repair::restore) discarded_type: Option<String>,
+    is_awaited: bool,
     /// What its aggregate lacks before it.
     behind: BTreeMap<Stream, Lacking>,
+}
+
+impl Trail {
+    fn exclusion(&self, id: MessageId) -> Exclusion {
+        let (aggregate_id, behind) = (self.aggregate_id.clone(), self.lacking.clone());
+        Exclusion { aggregate_id, id, discarded_type: None, is_awaited: false, behind }
+    }
 }
 
 impl Order {
@@ -68,7 +85,7 @@ impl Order {
     }
 
     /// Observations come by aggregate and id.
-    pub(super) fn add(&mut self, observation: Observation<'_>, stream: &Stream, waits: &Waits) {
+    pub(super) fn add(&mut self, observation: Observation<'_>, stream: &Stream, waits: &Waits, may_be_lost: bool) {
         let Observation { message, standing } = observation;
         // These come out of turn.
         if standing == MessageStanding::Discarded {
@@ -83,6 +100,16 @@ impl Order {
             had_joined: had_joined(waits, observation),
             is_in_doubt: is_in_doubt(waits, observation),
         };
+        match standing {
+            MessageStanding::Absent { is_owed: false, .. } if may_be_lost && self.current.has_unsent => {
+                self.note_behind_unsent(stream);
+            }
+            MessageStanding::Absent { .. } if may_be_lost && stream.has_wanted_type => self.note_successor(),
+            MessageStanding::Unnoted { .. } if may_be_lost => self.note_successor(),
+            MessageStanding::Received | MessageStanding::Excluded => self.note_successor(),
+            _ => {}
+        }
+
         match standing {
             MessageStanding::Received => self.note_received(stream),
             MessageStanding::OlderReceived => {
@@ -106,10 +133,38 @@ impl Order {
             MessageStanding::Unsent => self.current.has_unsent = true,
             MessageStanding::Excluded if waits.get(message).is_some() && !self.current.has_unsent => {
                 self.note_passing(&Stream { has_wanted_type: true, ..stream.clone() });
-                let (aggregate_id, behind) = (message.aggregate_id.clone(), self.current.lacking.clone());
-                self.exclusions.push(Exclusion { aggregate_id, id: message.id, behind });
+                self.exclusions.push(Exclusion { is_awaited: true, ..self.current.exclusion(message.id) });
             }
-            MessageStanding::Excluded | MessageStanding::Erased | MessageStanding::Discarded => {}
+            MessageStanding::Unnoted { is_discarded } if may_be_lost && lacking.had_joined && self.can_note() => {
+                let discarded_type = is_discarded.then(|| unversioned(&message.event_type).to_owned());
+                self.exclusions.push(Exclusion { discarded_type, ..self.current.exclusion(message.id) });
+            }
+            MessageStanding::Excluded
+            | MessageStanding::Unnoted { .. }
+            | MessageStanding::Erased
+            | MessageStanding::Discarded => {}
+        }
+    }
+
+    /// A note would let the aggregate pass an earlier message that is unsent, or that the operator has left out.
+    fn can_note(&self) -> bool {
+        !self.current.has_unsent && self.current.left_out.is_empty() && self.exclusions.len() < MAX_EXCLUSIONS
+    }
+
+    /// The inbox has the successor of the last message, gets it, or goes on without it. So no link will name that
+    /// message, and it needs no note. A discard gets one anyway, as it would have on its arrival.
+    fn note_successor(&mut self) {
+        let Trail { aggregate_id, has_unsent, .. } = &self.current;
+        let is_needless = |it: &mut Exclusion| {
+            it.aggregate_id == *aggregate_id && !it.is_awaited && it.discarded_type.is_none() && !has_unsent
+        };
+        while self.exclusions.pop_if(is_needless).is_some() {}
+    }
+
+    fn note_behind_unsent(&mut self, stream: &Stream) {
+        let aggregate_id = &self.current.aggregate_id;
+        if self.behind_unsent.len() < MAX_BEHIND_UNSENT || self.behind_unsent.contains_key(aggregate_id) {
+            *self.behind_unsent.entry(aggregate_id.clone()).or_default().entry(stream.clone()).or_default() += 1;
         }
     }
 
@@ -129,7 +184,16 @@ impl Order {
 }
 
 impl Survey {
-    /// The awaited messages that are left out on purpose.
+    /// By aggregate: how many of the [missing](super::Counts::missing) messages follow an unsent one.
+    pub(in crate::repair::restore) fn missing_behind_unsent(&self) -> BTreeMap<&str, u64> {
+        let counts = self.order.behind_unsent.iter().map(|(aggregate_id, streams)| {
+            let meant = streams.iter().filter(|(stream, _)| self.verdict(stream) == Verdict::Meant);
+            (aggregate_id.as_str(), meant.map(|(_, count)| count).sum())
+        });
+        counts.filter(|(_, count)| *count > 0).collect()
+    }
+
+    /// The messages that are left out on purpose, and that the inbox has to be told of.
     pub(in crate::repair::restore) fn exclusions(&self) -> &[Exclusion] {
         &self.order.exclusions
     }
