@@ -1220,10 +1220,17 @@ groups:
       # Covers every job. `outbox` names the producer. With outbox.toml, `consumer` is SERVICE.SCHEMA.
       # The summary names a job only if it is not `outbox`, which would read like the producer's name.
       # Only running processes count, so one that has stopped cannot keep the alert. While none has a
-      # verdict, as during a restart, their last value stands.
+      # verdict, as during a restart, their last value stands. The first term adds the label `receivers` while
+      # the consumer is down, and for long enough after its start to empty its queue.
       - alert: OutboxReconcileDifference
         expr: |
-          (
+          label_replace(
+            max by (job, namespace, outbox, consumer, kind) (outbox_reconcile_differences{kind="missing"}) > 0
+            and ignoring (kind)
+            max by (job, namespace, outbox, consumer) (max_over_time(outbox_reconcile_receivers_stopped[15m])) > 0,
+            "receivers", "stopped", "", ""
+          )
+          or ignoring (receivers) (
             max by (job, namespace, outbox, consumer, kind) (outbox_reconcile_differences{kind!~"late|gated"})
             or last_over_time(
               max by (job, namespace, outbox, consumer, kind) (outbox_reconcile_differences{kind!~"late|gated"})[30m:15s]
@@ -1237,7 +1244,10 @@ groups:
             {{- if eq $labels.job "outbox" }}Reconciliation{{ else }}{{ $labels.job }}{{ end }}
             found {{ $labels.kind }} messages{{ with $labels.consumer }} at {{ . }}{{ end }}: {{ $value }}.
           description: >-
-            {{ if eq $labels.kind "missing" }}They are lost, or the consumer is far behind, in which case this
+            {{ if $labels.receivers }}The consumer's receivers are down, or were within the last 15 minutes, so
+            these may all be in its queue. Start the consumer first, and let it empty its queue. Repair only what is
+            still missing then, as the runbook describes.
+            {{- else if eq $labels.kind "missing" }}They are lost, or the consumer is far behind, in which case this
             resolves when they arrive. Either way, list them and store them in its inbox with `outbox reconcile
             {{ if match "^[^.]+[.][^.]+$" $labels.consumer }}--service {{ $labels.consumer }} {{ end -}}
             --repair --reported --reason TEXT`. If the inbox discarded them before it took their event type, and does

@@ -1877,6 +1877,30 @@ tests:
               console_url: http://127.0.0.1:9470/
       - {eval_time: 13m, alertname: OutboxReconcileDifference}
 
+  - name: while the consumer is down, the alert for missing messages says to start it first
+    interval: 1m
+    input_series:
+      - {series: 'outbox_reconcile_differences{job="outbox", consumer="billing.inbox", kind="missing"}', values: '2x30'}
+      - {series: 'outbox_reconcile_receivers_stopped{job="outbox", consumer="billing.inbox"}', values: '1x5 0x25'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: OutboxReconcileDifference
+        exp_alerts:
+          - exp_labels: {severity: page, job: outbox, consumer: billing.inbox, kind: missing, receivers: stopped}
+            exp_annotations:
+              summary: "Reconciliation found missing messages at billing.inbox: 2."
+              description: >-
+                The consumer's receivers are down, or were within the last 15 minutes, so these may all be in its queue.
+                Start the consumer first, and let it empty its queue.
+                Repair only what is still missing then, as the runbook describes.
+              runbook_url: docs/operations/runbook.md#outboxreconciledifference
+              console_url: http://127.0.0.1:9470/
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxReconcileDifference"}
+        eval_time: 25m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="OutboxReconcileDifference", alertstate="firing", severity="page", job="outbox", consumer="billing.inbox", kind="missing"}', value: 1}
+
   - name: only missing messages suggest a repair, which names the inbox of outbox.toml
     interval: 1m
     input_series:
