@@ -127,7 +127,9 @@ impl Expectation {
         let aggregate_type = message.aggregate_type.as_str();
         let destination = message.queue.as_deref().unwrap_or(UNRECORDED);
         let is_direct = Kind::Inbox.matches(destination);
-        let is_named = self.names.iter().any(|name| reaches(destination, name));
+        // After a move, the file has the former queue only among those that the inbox reads.
+        let is_read = self.file.as_ref().is_some_and(|file| file.queues.contains(destination));
+        let is_named = is_read || self.names.iter().any(|name| reaches(destination, name));
 
         if self.routes(aggregate_type).any(|route| covers(route, message)) || is_named && !is_direct {
             return Intent::Meant;

@@ -1,7 +1,7 @@
 //! Tells which missing messages a topic's subscription may have filtered out, so that a purge need not keep them.
 //!
-//! A schedule cannot read the filter, so it goes by the inbox's own rule: a message that the inbox waits for, or would
-//! wait for if a successor named it, is lost.
+//! A schedule cannot read the filter, so it goes by what the inbox has seen. A message counts as lost if the inbox
+//! waits for it, or if one of its type had arrived before it was sent.
 
 use std::collections::BTreeSet;
 

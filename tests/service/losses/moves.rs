@@ -88,3 +88,19 @@ async fn one_repair_brings_back_what_the_former_queue_has_lost() {
         pipeline.assert_complete(4).await;
     }
 }
+
+#[tokio::test]
+async fn with_the_file_a_repair_needs_no_wait_to_know_the_former_queue() {
+    let pipeline = Box::pin(Pipeline::moved_while_behind()).await;
+    pipeline.sqs.resume(QUEUE);
+    pipeline.assert_applied([4; ORDERS]).await;
+    let lost = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, first_tried_at, done_at, queue)
+                VALUES ('order', 'order-0', 'Step', '\"0 5\"', 'done', now(), now(), 'orders.fifo')";
+    pipeline.producer.sql(lost).await;
+
+    let ran = pipeline.run_with_file("reconcile --repair --reason=test --yes").await;
+
+    assert_eq!(ran.code, 0, "{ran}");
+    pipeline.assert_applied([5, 4, 4, 4, 4, 4, 4, 4, 4, 4]).await;
+    pipeline.stop().await;
+}

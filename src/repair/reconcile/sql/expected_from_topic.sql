@@ -1,4 +1,4 @@
--- Called by reconcile::filters. Those of a topic's messages ($2 to $6) of source $1 that the inbox waits for, or would.
+-- Called by reconcile::filters. Those of a topic's messages ($2 to $6) of source $1 that are awaited, or of a known type.
 -- Locks nothing.
 -- Zero rows: a subscription's filter may have excluded each of them.
 --
