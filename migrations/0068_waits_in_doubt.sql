@@ -1,4 +1,4 @@
--- An inbox waits where a link leaves it in doubt. It rewrites no table.
+-- An inbox waits where a link leaves it in doubt, and a purge keeps what a schedule needs. It rewrites no table.
 
 -- An inbox that exists already may have taken its queue over from another consumer, and has never waited for that.
 ALTER TABLE outbox_identity
@@ -37,8 +37,10 @@ BEGIN
                    (SELECT relowner::regrole FROM pg_class WHERE oid = 'outbox'::regclass));
 END
 $$;
+
 ALTER TABLE outbox_schedule ADD COLUMN expired_before timestamptz;
 COMMENT ON COLUMN outbox_schedule.expired_before IS 'The last purge was for the messages that were done before this time';
+
 ALTER TABLE outbox_identity ADD COLUMN had_receivers_at timestamptz;
 COMMENT ON COLUMN outbox_identity.had_receivers_at IS
     'When this inbox last had a receiver with a route lease, to within a day. NULL if it never had one';

@@ -94,7 +94,8 @@ async fn with_the_file_a_repair_needs_no_wait_to_know_the_former_queue() {
     let pipeline = Box::pin(Pipeline::moved_while_behind()).await;
     pipeline.sqs.resume(QUEUE);
     pipeline.assert_applied([4; ORDERS]).await;
-    let lost = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, first_tried_at, done_at, queue)
+    let lost =
+        "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, first_tried_at, done_at, queue)
                 VALUES ('order', 'order-0', 'Step', '\"0 5\"', 'done', now(), now(), 'orders.fifo')";
     pipeline.producer.sql(lost).await;
 
