@@ -290,7 +290,7 @@ impl<'r> Replica<'r> {
             match receivers::have_stopped(&stores.consumer.clone().with_query_timeout()).await {
                 Ok(have_stopped) => metrics::receivers_stopped(have_stopped),
                 Err(error) => {
-                    warn!(%error, "the inbox's receivers were not read; an alert cannot say if they are down")
+                    warn!(%error, "the inbox's receivers were not read; an alert cannot say if they are down");
                 }
             }
         }

@@ -147,7 +147,9 @@ async fn a_link_crosses_from_nothing_but_a_queue() {
 
     for former in ["sns:orders.fifo", "kafka:orders.fifo", "inbox:ledger", "handler"] {
         add(&store, of_type("order")).await;
-        execute(&store, &format!("UPDATE outbox SET status = 'done', done_at = now(), first_tried_at = now(), queue = '{former}' WHERE status = 'pending'")).await;
+        let publish = "UPDATE outbox SET status = 'done', done_at = now(), first_tried_at = now(), queue = $1 \
+                       WHERE status = 'pending'";
+        sqlx::query(publish).bind(former).execute(store.pool()).await.unwrap();
     }
     add(&store, of_type("order")).await;
     drain(&store, &queue, "shop").await;

@@ -103,9 +103,11 @@ async fn list(app: &App, live: &Live, address: &Address) -> Result<Markup, Failu
     page.truncate(PAGE_SIZE as usize);
     let next = page.last().filter(|_| has_more).map(|last| address.href("/audit", &live.name, Some(last.id)));
 
-    let repairs = match aggregate.as_deref().filter(|_| message.is_none() && address.before.is_none()) {
-        Some(aggregate) => repairs(app, live, aggregate).await,
-        None => html! {},
+    let whole_aggregate = aggregate.as_deref().filter(|_| message.is_none() && address.before.is_none());
+    let repairs = if let Some(aggregate) = whole_aggregate {
+        repairs(app, live, aggregate).await
+    } else {
+        html! {}
     };
     Ok(html! {
         @if page.is_empty() { (empty("No entries.")) } @else { (entries(live, &page)) }

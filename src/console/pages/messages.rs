@@ -72,7 +72,7 @@ impl Address {
         Some(&self.after).filter(|text| !text.is_empty()).map(|text| parse(text).ok_or_else(invalid)).transpose()
     }
 
-    fn filter(&self, live: &Live, shelf: Shelf) -> Result<Filter<'_>, Failure> {
+    fn filter(&self, live: &Live, chosen: Shelf) -> Result<Filter<'_>, Failure> {
         let bound = |label: &str, text: &str| {
             let moment = optional(text).map(moment).transpose();
             let moment = moment.map_err(|cause| Failure::invalid(format!("{label}: {cause}.")))?;
@@ -84,7 +84,7 @@ impl Address {
         }
 
         Ok(Filter {
-            shelf,
+            shelf: chosen,
             aggregate_type: optional(&self.aggregate_type),
             event_type: optional(&self.event_type),
             since,

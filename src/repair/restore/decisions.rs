@@ -313,14 +313,14 @@ fn stuck(comparison: &Comparison, link: &Link, is_ignored: impl Fn(&InboxGate) -
     let list = consumer.command(if link.has_inbox { "blocked" } else { "consumer late" });
     let list = format!("{list} lists each once those ahead of it are handled, and says what to check");
     let late = format!("stored as gates behind a later message: {list}");
-    let gated = format!("stored as gates{}: {list}{dangers}", named_kinds(&gate_kinds));
+    let stored_as_gates = format!("stored as gates{}: {list}{dangers}", named_kinds(&gate_kinds));
     let unapplied = format!(
         "done, but the handler's response and its record disagree: run {} for the remedy",
         consumer.command("verify")
     );
     let kinds = [
         (Topic::Late, totals.late - ignored_late, late),
-        (Topic::Gated, totals.gated - ignored_others, gated),
+        (Topic::Gated, totals.gated - ignored_others, stored_as_gates),
         (Topic::Unapplied, totals.unapplied, unapplied),
     ];
     counted(kinds).collect()

@@ -39,7 +39,7 @@ impl Inbox {
     }
 
     /// Records the whole batch first, then follows its links, and only then starts or ends the wait.
-    pub(super) fn store(&mut self, system: &System, batch: Batch, links: &Links, notices: Ids) {
+    pub(super) fn store(&mut self, system: &System, batch: Batch, links: Links, notices: Ids) {
         let discarded = notices | system.discarded;
         let (arrived, formerly_late) = (batch.to_set(), self.late);
         // The link of a duplicate is ignored.
@@ -92,7 +92,7 @@ impl Inbox {
     }
 
     /// `outbox_follow_links`
-    fn follow_links(&mut self, system: &System, ids: Ids, links: &Links) {
+    fn follow_links(&mut self, system: &System, ids: Ids, links: Links) {
         let known = self.stored | self.left_out;
         for id in ids.each() {
             let Some(predecessor) = links[id as usize] else { continue };

@@ -212,7 +212,7 @@ impl System {
                 state.has_lost = true;
             }
             Step::Deliver(batch) | Step::DeliverOutOfOrder(batch) => {
-                state.inbox.store(self, batch, &state.links, state.skipped);
+                state.inbox.store(self, batch, state.links, state.skipped);
                 state.in_transit = state.in_transit - batch.to_set();
                 for &id in batch.ids() {
                     state.links[id as usize] = None;
@@ -223,7 +223,7 @@ impl System {
             Step::Backfill(batch) => {
                 state.repair.to_store = state.repair.to_store - batch.to_set();
                 state.repair.fence.get_or_insert(state.server);
-                state.inbox.store(self, batch, &NO_LINKS, Ids::NONE);
+                state.inbox.store(self, batch, NO_LINKS, Ids::NONE);
             }
             Step::Exclude => state.inbox.exclude(self, std::mem::take(&mut state.repair.to_exclude)),
             Step::EndAtFence => state.repair = Repair::default(),

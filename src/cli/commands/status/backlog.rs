@@ -11,7 +11,7 @@ use crate::inspect::stats::{Stats, StatusCount};
 pub(super) fn depth_text(stats: &Stats) -> String {
     let stored = stats.depth.iter().map(|StatusCount { status, count }| match status.as_str() {
         "dead" => ("dead", dead(stats)),
-        status => (status, *count),
+        other => (other, *count),
     });
     let waiting = (stats.waiting_for_predecessors > 0).then_some(("waiting", stats.waiting_for_predecessors));
 
