@@ -1,7 +1,7 @@
 // Command outbox-sql prints the migration that installs or upgrades an outbox or an inbox.
 //
-//	go tool outbox-sql --version 67 --goose > migrations/00002_outbox.sql
-//	go tool outbox-sql --version 67 --inbox --schema billing > migrations/000003_inbox.up.sql
+//	go tool outbox-sql --version 68 --goose > migrations/00002_outbox.sql
+//	go tool outbox-sql --version 68 --inbox --schema billing > migrations/000003_inbox.up.sql
 //
 // Its --help shows the newest version.
 package main

@@ -5,5 +5,5 @@ down_revision = "0001"
 
 
 def upgrade():
-    migrate_outbox("messages", version=67)
-    migrate_inbox(version=67)
+    migrate_outbox("messages", version=68)
+    migrate_inbox(version=68)

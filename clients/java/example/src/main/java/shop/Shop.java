@@ -15,12 +15,12 @@ class Shop {
 
     @Bean
     FlywayMigration outboxMigration() {
-        return FlywayMigration.outbox("2", "public", 67);
+        return FlywayMigration.outbox("2", "public", 68);
     }
 
     @Bean
     FlywayMigration inboxMigration() {
-        return FlywayMigration.inbox("3", "inbox", 67);
+        return FlywayMigration.inbox("3", "inbox", 68);
     }
 
     @Bean
