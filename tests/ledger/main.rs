@@ -126,7 +126,7 @@ async fn endure(run: &Run, system: &System) -> Vec<String> {
     }
 
     if system.loses_messages() {
-        // An inbox awaits nothing that was sent before it first read the queue.
+        // A repair asks the operator about what was sent before the inbox first read the queue.
         assert!(system.is_stored_up_to_now().await, "the first messages have not arrived");
     }
 

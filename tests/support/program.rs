@@ -56,6 +56,8 @@ impl Outbox {
         let mut command = assert_cmd::Command::from_std(command());
         // tests run side by side, and would all want the same port
         command.env_clear().env("OUTBOX_LISTEN", "127.0.0.1:0");
+        // Without credentials, the AWS SDK would ask the address of the instance metadata.
+        command.env("AWS_EC2_METADATA_DISABLED", "true");
         Self { command }
     }
 
