@@ -80,6 +80,8 @@ fn every_background_task_is_watched() {
         // One token, whose absence fails a connection; and the closing of a client.
         "src/transport/kafka/client",
         "src/transport/kafka/receiver",
+        // One load of credentials. The next request starts another if it fails.
+        "src/transport/aws/background_load",
         // One task for each connection, and the tests of `Health`.
         "src/runtime/monitor",
         "src/telemetry/health",

@@ -175,6 +175,9 @@ fn dispatcher() -> Vec<Probe> {
         None::<&str>
     );
 
+    let notices =
+        statement!(skip_notices, routes = json!({}), ready = NO_TEXTS, forces_runs = false, after = 1, max_rows = 0);
+
     let others = [
         essential("finalize", finalize),
         essential("release", query_file!("src/dispatcher/sql/release.sql", NO_IDS, NO_IDS, NO_FLAGS)),
@@ -192,6 +195,7 @@ fn dispatcher() -> Vec<Probe> {
         run("record destinations", query_file!("src/registry/sql/destinations_known.sql", NO_TEXTS, NO_TEXTS, "", "")),
         explain("expire destinations", query_file!("src/registry/sql/destinations_forgotten.sql")),
         explain("record an outage", query_file!("src/registry/sql/trouble_found.sql", "", "", "", "", "", 0.0, 0.0)),
+        explain("list notices", notices),
         run("end notices", query_file!("src/dispatcher/sql/skip_notices_end.sql", NO_IDS)),
         explain("note a reader", query_file!("src/registry/sql/queue_reader_note.sql", "", "", "", "", EPOCH, 0.0)),
         run("end an outage", query_file!("src/registry/sql/trouble_over.sql", "", "", "")),
