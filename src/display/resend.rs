@@ -177,9 +177,14 @@ pub(crate) fn summary(resend: &Resend) -> String {
 pub(crate) fn unfinished(resend: &Resend) -> String {
     let mut parts = vec![summary(resend)];
     parts.extend(resend.holds.then(|| "its remaining aggregates are held".to_owned()));
-    parts.extend(resend.lease_until.is_none().then(|| next_steps(resend.id)));
+    if resend.lease_until.is_none() {
+        parts.push(if resend.is_backfill() { REPEAT_BACKFILL.to_owned() } else { next_steps(resend.id) });
+    }
     parts.join("; ")
 }
+
+/// The only way to continue a [backfill](Resend::is_backfill).
+pub(crate) const REPEAT_BACKFILL: &str = "repeat the repair or the restore that began it";
 
 pub(crate) fn next_steps(id: i64) -> String {
     format!("run `outbox resend resume {id}`, or `outbox resend cancel {id} --reason TEXT`")

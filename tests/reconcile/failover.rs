@@ -50,6 +50,19 @@ async fn the_command_ends_and_its_repetition_stores_the_undone_messages_first() 
     }
 }
 
+// P10
+#[tokio::test]
+async fn only_the_command_that_began_it_continues_the_backfill() {
+    const ADVICE: &str = "repeat the repair or the restore that began it";
+    let pair = failing_over(6, 3).await;
+    assert_exit(&pair.run(REPAIR), 3, "has restarted or failed over meanwhile");
+
+    assert_exit(&pair.run("status"), 0, ADVICE);
+    assert_exit(&pair.run("resend resume 1"), 1, ADVICE);
+
+    assert_eq!(order(&pair).await, "1 2 3");
+}
+
 #[tokio::test]
 async fn a_failover_after_the_last_message_is_no_success() {
     for command in [REPAIR, RESTORE] {

@@ -14,7 +14,7 @@ use crate::config::input::values::Rate;
 use crate::config::options::transports::TransportArgs;
 use crate::config::options::usage::BadUsage;
 use crate::config::system::{Part, System};
-use crate::display::resend::{self, ResendPlan};
+use crate::display::resend::{self, REPEAT_BACKFILL, ResendPlan};
 use crate::display::text::messages;
 use crate::repair::resend::{Draft, Purpose, Selection};
 use crate::runtime::addresses;
@@ -77,6 +77,11 @@ async fn resend(args: ResendArgs, part: &Part, of_file: Option<TransportArgs>, o
         }
         Command::Resume { id, rate, transports } => {
             let resend = crate::repair::resend::unfinished(&store, id).await?;
+            ensure!(
+                !resend.is_backfill(),
+                "resend {id} is a backfill, and its inbox must be compared again first: {REPEAT_BACKFILL}"
+            );
+
             let recipient = match resend.queue_url.zip(resend.source) {
                 Some((queue_url, source)) => {
                     Some(connect(&queue_url, part, &of_file.unwrap_or(*transports), &store, &source).await?)

@@ -358,7 +358,11 @@ fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
 
     findings.extend(status.unfinished_resends.iter().map(|resend| {
         let resume = Command::new(live, &format!("resend resume {}", resend.id));
-        let next = html! { @if resend.lease_until.is_none() { ". Continue it with " code { (resume) } } };
+        let next = match (resend.lease_until, resend.is_backfill()) {
+            (Some(_), _) => html! {},
+            (None, true) => html! { ". To continue it, " (prose(display::resend::REPEAT_BACKFILL)) },
+            (None, false) => html! { ". Continue it with " code { (resume) } },
+        };
         (Tone::Warning, html! { span { (prose(&display::resend::summary(resend))) (next) } })
     }));
 

@@ -8,6 +8,10 @@ use serde::Serialize;
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
 
+/// Stands between the schema and the inbox's source in the destination of a backfill.
+#[cfg(feature = "cli")]
+pub(crate) const BACKFILL_MARK: &str = "@restored-";
+
 /// A resend and its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -55,6 +59,13 @@ impl Resend {
     #[must_use]
     pub const fn pending(&self) -> i64 {
         self.selected - self.resent - self.purged - self.erased - self.unsendable
+    }
+
+    /// Whether a repair or a restore began it. Only those can continue it: they compare first, and so notice what a
+    /// failover of the inbox has undone (P10).
+    #[cfg(feature = "cli")]
+    pub(crate) fn is_backfill(&self) -> bool {
+        self.queue_url.as_ref().is_some_and(|destination| destination.contains(BACKFILL_MARK))
     }
 }
 

@@ -27,7 +27,7 @@ use crate::model::target::HoldKind;
 use crate::publisher::routes::Routes;
 use crate::repair::reconcile::{MessageStanding, Observation, Parties, Reconciliation};
 use crate::repair::resend;
-use crate::repair::resend::records::Resend;
+use crate::repair::resend::records::{BACKFILL_MARK, Resend};
 use crate::repair::resend::reopen::{Lacking, reopen};
 use crate::repair::resend::{Draft, Purpose, Run, Wait};
 use crate::store::Login;
@@ -91,7 +91,7 @@ impl Backfill {
     ) -> Result<Self, RestoreError> {
         // The inbox's source tells it from other inboxes whose schema has the same name.
         let name: String = inbox.report.source.chars().filter(char::is_ascii_alphanumeric).take(30).collect();
-        let destination = format!("{INBOX_PREFIX}{}@restored-{}", inbox.report.schema, name.to_ascii_lowercase());
+        let destination = format!("{INBOX_PREFIX}{}{BACKFILL_MARK}{}", inbox.report.schema, name.to_ascii_lowercase());
 
         let resends = resend::resends(&link.producer.store).await.map_err(at(&link.subject))?;
         let is_ours =
