@@ -327,6 +327,10 @@ pub(crate) async fn stored_settings(inbox: &Part, store: &Store) -> anyhow::Resu
         "has another `wait-for-predecessors`"
     } else if !takeover::undeclared(store, &inbox.taken_over_queues()).await?.is_empty() {
         "has another `taken-over-queue`"
+    } else if let Some(queue) = inbox.unread_taken_over_queue().filter(|_| taken == wanted) {
+        let finding =
+            format!("{} does not read {queue}: correct its `taken-over-queue`, or remove that key", inbox.name());
+        return Ok(Some(Check::new("inbox settings", State::Warning, finding)));
     } else {
         let finding = format!(
             "{} also takes {}: add that to the file, or name each of the other types in {}",

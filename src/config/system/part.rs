@@ -167,6 +167,13 @@ impl Part {
         queues.filter_map(|queue| queue_name(queue).ok()).collect()
     }
 
+    /// A taken-over queue that is not among the inbox's own. `None` also if the file does not name all of those.
+    pub(super) fn unread_taken_over_queue(&self) -> Option<String> {
+        let own = self.inbox.iter().flat_map(|inbox| &inbox.queues).map(|queue| queue_name(queue).ok());
+        let own = own.collect::<Option<Vec<_>>>().filter(|names| !names.is_empty())?;
+        self.taken_over_queues().into_iter().find(|queue| !own.contains(queue))
+    }
+
     /// Empty for an outbox, and for an inbox that takes all.
     pub(crate) fn event_types(&self) -> &[String] {
         self.inbox.as_ref().map_or(&[], |inbox| &inbox.event_types)

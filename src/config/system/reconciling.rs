@@ -172,7 +172,8 @@ pub(crate) fn unfed_queues(system: &System) -> Vec<Check> {
             checks.push(Warning::Reconciliation.check(&format!(
                 "{} reads {queue}, which no outbox of the file is known to feed, so nothing reconciles it, and a \
                  message that is lost there goes unnoticed: name its topic in the inbox's `subscribed-to`, or spell \
-                 the queue as its route does, with the same variables set",
+                 the queue as its route does, with the same variables set. While a route moves from one queue to \
+                 another, this needs no action",
                 inbox.name()
             )));
         }

@@ -55,3 +55,13 @@ async fn check_reports_a_taken_over_queue_until_a_migration_has_declared_it() {
 
     assert_has(&system.run("check"), "bank.ledger has another `taken-over-queue` than the file says");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_warns_of_a_taken_over_queue_that_the_inbox_does_not_read() {
+    let system = System::new("queue-url = 'http://127.0.0.1:1/1/orders.fifo'\ntaken-over-queue = 'order.fifo'").await;
+    system.ok("migrate");
+
+    let ran = system.program().with_aws().run(&["check", "--service=bank.ledger"]);
+
+    assert_has(&ran, "bank.ledger does not read order.fifo: correct its `taken-over-queue`");
+}
