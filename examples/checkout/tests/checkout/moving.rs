@@ -4,7 +4,7 @@ use checkout::fake_provider::FakeProvider;
 use checkout::provider::Provider;
 use checkout::{orders, payments};
 use ordered_outbox::service::{Event, EventType, Functions, Outbox};
-use serde_json::json;
+use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, PgPool, PgTransaction};
 use tokio_util::sync::CancellationToken;
 
@@ -31,6 +31,7 @@ async fn every_order_takes_effect_in_order(orders_database: PgPool) -> Result {
         let service = orders::service(orders_database.clone()).receive_from(&replies);
         service.route("order", queue).route("deadline", "inbox:inbox")
     };
+    let blockers = block_phase_1(&old_queue).await?;
 
     // First, the consumer reads both queues.
     let provider = Provider::new(serve(FakeProvider::default().api()).await?)?;
@@ -50,7 +51,6 @@ async fn every_order_takes_effect_in_order(orders_database: PgPool) -> Result {
     wait_for(&orders_database, "orders WHERE status = 'paid'", ORDERS_PER_PHASE).await?;
 
     // Payments falls behind on the old queue.
-    delay(&old_queue, 900).await?;
     take_orders(&orders_database, 1).await?;
     wait_for(&orders_database, "outbox WHERE ordered AND status <> 'done'", 0).await?;
 
@@ -61,7 +61,9 @@ async fn every_order_takes_effect_in_order(orders_database: PgPool) -> Result {
     take_orders(&orders_database, 2).await?;
     wait_for(&payments_database, "inbox.outbox_wait", AMENDMENTS).await?;
 
-    delay(&old_queue, 0).await?;
+    for receipt in blockers {
+        sqs("DeleteMessage", json!({ "QueueUrl": old_queue, "ReceiptHandle": receipt })).await?;
+    }
     take_orders(&orders_database, 3).await?;
     wait_for(&orders_database, "orders WHERE status = 'paid'", ORDERS).await?;
     wait_for(&payments_database, "amendments", ORDERS * AMENDMENTS).await?;
@@ -103,10 +105,20 @@ async fn take_orders(pool: &PgPool, phase: i32) -> Result {
     Ok(())
 }
 
-/// On a FIFO queue, this also applies to the messages that are delayed already.
-async fn delay(queue: &str, seconds: u32) -> Result {
-    let attributes = json!({ "DelaySeconds": seconds.to_string() });
-    sqs("SetQueueAttributes", json!({ "QueueUrl": queue, "Attributes": attributes })).await.map(drop)
+/// Keeps one message in flight for each order of phase 1, so that the queue delivers none of those orders' events.
+/// Returns the receipt handles.
+async fn block_phase_1(queue: &str) -> Result<Vec<Value>> {
+    let mut receipts = Vec::new();
+    for step in ORDERS_PER_PHASE..2 * ORDERS_PER_PHASE {
+        let id = format!("order-{step}");
+        let blocker =
+            json!({ "QueueUrl": queue, "MessageBody": "blocker", "MessageGroupId": id, "MessageDeduplicationId": id });
+        sqs("SendMessage", blocker).await?;
+
+        let received = sqs("ReceiveMessage", json!({ "QueueUrl": queue, "VisibilityTimeout": 3600 })).await?;
+        receipts.push(serde_json::from_str::<Value>(&received)?["Messages"][0]["ReceiptHandle"].take());
+    }
+    Ok(receipts)
 }
 
 async fn wait_for(pool: &PgPool, rows: &str, expected: i32) -> Result {
