@@ -171,6 +171,7 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     outbox_failure_text.message_id
     outbox_failure_text.number
     outbox_failure_text.text
+    outbox_handled_type.aggregate_type
     outbox_handled_type.event_type
     outbox_handled_type.since
     outbox_migrations.description

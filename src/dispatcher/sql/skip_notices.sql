@@ -1,4 +1,4 @@
--- Called by tasks::notices. Ends the notices that no inbox needs, and lists those after an id that can go to @ready now.
+-- Called by tasks::notices. Ends the notices that no inbox needs, and lists those after an id that can be sent now.
 -- Locks the notices that it ends, and waits.
 -- Zero rows: no inbox has to learn of a skip, or not yet.
 -- Parameters: routes, ready, forces_runs, after, max_rows
