@@ -156,7 +156,9 @@ async fn inspect(system: &System) -> sqlx::Result<bool> {
 
 /// Returns whether it ran to its end. Its last comparison may find gates, or new losses.
 async fn run_repair(system: &System) -> bool {
-    let arguments = ["reconcile", "--repair", "--consumer-schema=billing", "--reason=chaos", "--yes"];
+    // The queue has had no earlier consumer, and it can lose what was sent before the inbox first read it.
+    let arguments =
+        ["reconcile", "--repair", "--consumer-schema=billing", "--not-taken-over", "--reason=chaos", "--yes"];
     let mut command = Command::from(system.outbox.command(&arguments));
     let output = command.env("CONSUMER_DATABASE_URL", &system.inbox.url).kill_on_drop(true).output().await.unwrap();
     system.losses.repairs.update(|repairs| repairs + 1);
