@@ -54,19 +54,17 @@ impl WaitRemedies {
             )
         }));
 
-        let repair = self.repair_command();
-        advice.push(if self.has_declared_producer {
-            format!("To bring back what is missing, run {repair}. All are then applied in order.")
-        } else {
-            format!(
-                "To bring back what is missing, set {PRODUCER_VARIABLE} to the database of the outbox {}, and run \
-                 {repair}. All are then applied in order.",
-                first.source
-            )
-        });
+        if waits.iter().any(|wait| wait.reads_several_queues) {
+            advice.push(
+                "If a route has just moved to another queue, what is missing may still be in the former one, and the \
+                 wait ends when it arrives."
+                    .to_owned(),
+            );
+        }
 
         let unread_queues: BTreeSet<_> = missing.iter().filter_map(|message| message.unread_queue.as_deref()).collect();
-        advice.extend(unread_queues.into_iter().map(|queue| self.takeover_advice(queue)));
+        advice.extend(unread_queues.iter().map(|queue| self.takeover_advice(queue)));
+        advice.push(self.repair_advice(&first.source, !unread_queues.is_empty()));
 
         advice.push(match waits {
             [only] => format!("If it is gone for good, go on without it: {}.", self.stop_command(&only.aggregate_id)),
@@ -107,14 +105,28 @@ impl WaitRemedies {
         Some(lines.join("\n"))
     }
 
-    /// Both ways on, for a message that was sent to this queue before the inbox first read it.
+    /// For a message that was sent to this queue before the inbox first read it. The other way on is the repair.
     fn takeover_advice(&self, queue: &str) -> String {
         format!(
-            "What is missing was sent to {queue} before this inbox first read that queue. If no earlier consumer has \
-             handled it, add --not-taken-over to the repair. If one has, or if this inbox is not meant to get such \
-             messages, end all of these waits for good: {}.",
+            "What is missing was sent to {queue} before this inbox first read that queue. If an earlier consumer has \
+             handled it, or this inbox is not meant to get it, end all such waits for good: {}.",
             self.inbox.command(&format!("stop-waiting {} --reason TEXT", option("taken-over-queue", queue)))
         )
+    }
+
+    fn repair_advice(&self, source: &str, is_in_doubt: bool) -> String {
+        let repair = self.repair_command();
+        let preparation = if self.has_declared_producer {
+            String::new()
+        } else {
+            format!("set {PRODUCER_VARIABLE} to the database of the outbox {source}, and ")
+        };
+
+        if is_in_doubt {
+            format!("If it was lost instead, {preparation}add --not-taken-over to the repair: {repair}.")
+        } else {
+            format!("To bring back what is missing, {preparation}run {repair}. All are then applied in order.")
+        }
     }
 
     fn repair_command(&self) -> String {

@@ -22,6 +22,9 @@ pub(crate) struct Wait {
     /// The first few. Empty if all have arrived, and the dispatcher has yet to put them in their places.
     pub(crate) missing: Vec<Missing>,
     pub(crate) has_more_missing: bool,
+    /// The inbox has read more than one queue, so a route may be moving.
+    #[serde(skip)]
+    pub(crate) reads_several_queues: bool,
 }
 
 /// A producer's message that a later one has named, and that the inbox lacks.
@@ -90,6 +93,7 @@ pub(crate) async fn of_aggregates(store: &Store, aggregates: &[&str]) -> Result<
             age_seconds: rows[0].age_seconds,
             missing: missing.collect(),
             has_more_missing: rows.len() > MAX_MISSING,
+            reads_several_queues: rows[0].reads_several_queues,
         }
     });
     Ok(waits.collect())

@@ -45,7 +45,9 @@ async fn the_command_ends_and_its_repetition_stores_the_undone_messages_first() 
         assert_eq!(order(&pair).await, left);
 
         sql(&pair.consumer, "DROP FUNCTION fail_over CASCADE").await;
-        assert_exit(&pair.run(command), 0, "complete resend 1");
+        let repetition = pair.run(command);
+        assert_exit(&repetition, 0, "complete resend 1");
+        assert_exit(&repetition, 0, &format!(": {} messages backfilled", 9 - kept));
         assert_arrived_in_order(&pair).await;
     }
 }

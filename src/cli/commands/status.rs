@@ -371,7 +371,10 @@ fn runs_text(QueueReader { queue, inbox, obstacle, .. }: &QueueReader) -> String
                                 has both"
             .to_owned(),
         RunObstacle::NoInbox => {
-            format!("{inbox} is no inbox or is not migrated yet, and only an inbox keeps the order of a run")
+            format!(
+                "{inbox} was no inbox or was not migrated yet when the schedule last looked, which it does every \
+                 minute. Only an inbox keeps the order of a run"
+            )
         }
         RunObstacle::OldSchema => format!("{inbox} has an older schema. For runs, upgrade the consumer"),
         RunObstacle::NotReading => format!(

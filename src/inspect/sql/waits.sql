@@ -5,7 +5,8 @@ SELECT w.aggregate_id AS "aggregate_id!", w.message_id AS "message_id!", w.since
        greatest(extract(epoch FROM now() - w.since), 0)::double precision AS "age_seconds!",
        missing.source AS "source?", missing.outbox_id AS "outbox_id?", missing.event_type AS "event_type?",
        missing.is_from_topic AS "is_from_topic?", missing.is_from_run AS "is_from_run?",
-       missing.unread_queue AS "unread_queue?"
+       missing.unread_queue AS "unread_queue?",
+       (SELECT count(*) > 1 FROM outbox_reading AS r WHERE r.stream = '' AND r.queue <> '') AS "reads_several_queues!"
 FROM (SELECT DISTINCT unnest($1::text[])) AS wanted (aggregate_id)
 CROSS JOIN LATERAL (
     SELECT w.aggregate_id, w.message_id, w.since

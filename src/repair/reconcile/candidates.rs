@@ -165,6 +165,9 @@ impl Candidates {
     /// Why the consumer is not meant to have this message.
     fn excuse(&self, sides: &Sides, message: &Written, absence: Option<Absence>) -> Option<Reason> {
         let obeys = !sides.scope.includes_excluded;
+        // `since` then says where the earlier consumer stopped.
+        let obeys_takeover = obeys || message.created_at < sides.at_producer.since;
+
         if absence == Some(Absence::Abandoned) {
             Some(Reason::Abandoned)
         } else if absence.is_none() && message.done_at < sides.source_since {
@@ -173,7 +176,7 @@ impl Candidates {
             Some(Reason::Filtered)
         } else if obeys && self.past_discards.is_acknowledged(message) {
             Some(Reason::Acknowledged)
-        } else if obeys && sides.first_reads.is_taken_over(message) {
+        } else if obeys_takeover && sides.first_reads.is_taken_over(message) {
             Some(Reason::TakenOver)
         } else if obeys && absence == Some(Absence::Excluded) || sides.scope.excludes(message.created_at) {
             Some(Reason::Excluded)

@@ -139,6 +139,11 @@ impl Waits {
         !self.is_first_consumer && self.first_reads.is_in_doubt(message)
     }
 
+    /// Whether a declaration gives this absent message to an earlier consumer of its queue.
+    pub(crate) fn is_taken_over(&self, message: &Written) -> bool {
+        self.first_reads.is_taken_over(message)
+    }
+
     /// The earliest time at which the inbox could have had this message. `None` unless it is sent.
     pub(crate) fn due_at(&self, message: &Written) -> Option<DateTime<Utc>> {
         message.done_at.map(|sent_at| self.first_reads.first_read(message).map_or(sent_at, |time| time.max(sent_at)))

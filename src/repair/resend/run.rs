@@ -130,6 +130,11 @@ impl<F: FnMut(&Resend, Option<&Wait>)> Run<F> {
         }
     }
 
+    /// How many messages all its runs have resent so far.
+    pub(crate) const fn resent(&self) -> i64 {
+        self.resend.resent
+    }
+
     pub(super) fn batch_size(&self, max: usize) -> usize {
         ((self.resend.rate / BATCHES_PER_SECOND) as usize).clamp(1, max)
     }

@@ -167,6 +167,7 @@ impl Backfill {
         let (link, survey) = (&self.link, &self.comparison.survey);
         let mut questions = link.questions(survey);
         questions.extend(self.list.as_ref().and_then(|list| list.question(link, survey.discarded())));
+        questions.extend(survey.lost_takeover_question(&link.syntax).filter(|_| !link.is_repair()));
         questions.extend(self.cut_question());
         questions.extend(survey.hidden_loss(&link.syntax).filter(|_| !link.overrides.allows_gaps));
 
@@ -324,7 +325,9 @@ impl Backfill {
         let fenced = FencedInbox { inbox, server: self.server.clone(), stop: stop.child_token() };
 
         let run = Run::acquire(&producer.store, id, Some(mandate.rate), fenced.stop.clone(), observe).await;
-        let result = Box::pin(run.map_err(at(subject))?.publish(&fenced)).await;
+        let run = run.map_err(at(subject))?;
+        let resent_earlier = run.resent();
+        let result = Box::pin(run.publish(&fenced)).await;
         fenced.inbox.disconnect().await;
 
         let resend::Report { resend, problems } = result.map_err(at(subject))?;
@@ -344,7 +347,7 @@ impl Backfill {
             )));
         }
 
-        self.report.resent += resend.resent as u64;
+        self.report.resent += (resend.resent - resent_earlier) as u64;
         Ok(())
     }
 

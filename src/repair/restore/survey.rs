@@ -10,6 +10,7 @@ use std::sync::Arc;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 
 use self::order::Order;
+use self::takeover::TakenOver;
 use super::report::listed;
 use super::request::Filter;
 use super::syntax::Syntax;
@@ -117,6 +118,7 @@ pub(super) struct Survey {
     /// The awaited messages that have arrived since the waits were read.
     arrived: BTreeSet<MessageId>,
     order: Order,
+    taken_over: Option<TakenOver>,
     /// When the restore began, by the producer's clock.
     began_at: DateTime<Utc>,
     /// Whether a message that was still being sent at that time is left out.
@@ -150,6 +152,7 @@ impl Survey {
             waits,
             arrived: BTreeSet::new(),
             order: Order::default(),
+            taken_over: None,
             began_at,
             judges_only_sent: false,
             topic_filters: None,
@@ -229,6 +232,7 @@ impl Survey {
                 counts.overtaken += u64::from(is_overtaken && !waits);
                 counts.other_source = counts.other_source.take().or_else(|| other_source.map(str::to_owned));
             }
+            MessageStanding::Excluded if self.waits.is_taken_over(message) => self.add_taken_over(message),
             MessageStanding::Held => self.streams.entry(stream).or_default().held += 1,
             MessageStanding::LostBehindHeld if may_be_lost => {
                 self.streams.entry(stream).or_default().lost_behind_held += 1;

@@ -31,6 +31,15 @@ async fn an_inbox_that_has_read_the_former_queue_waits_for_its_message() {
 }
 
 #[tokio::test]
+async fn blocked_says_that_the_message_may_still_be_in_the_former_queue() {
+    let inbox = reading_former_queue().await;
+
+    inbox.receive(&[after_move(RECENTLY)]).await;
+
+    assert!(inbox.ok("blocked").contains("what is missing may still be in the former one"));
+}
+
+#[tokio::test]
 async fn an_inbox_that_has_never_read_the_former_queue_does_not_wait() {
     let inbox = Inbox::new().await;
 

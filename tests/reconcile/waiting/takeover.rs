@@ -1,8 +1,9 @@
 //! No repair stores what was sent before the inbox first read its queue, unless the operator has answered for it.
 
 use serde_json::json;
+use test_support::program::{Outbox, Ran};
 
-use super::{QUEUE, REPAIR, arrive, decisions, having_sent, order};
+use super::{QUEUE, REPAIR, arrive, created_at, decisions, having_sent, order};
 use crate::fixture::{Pair, assert_exit, sql};
 use crate::running::{OFTEN, Schedule};
 
@@ -92,4 +93,56 @@ async fn only_the_explicit_option_stores_them_after_the_declaration() {
     assert_exit(&pair.reconcile(&format!("{REPAIR} --not-taken-over --include-excluded")), 0, "2 messages backfilled");
 
     assert_eq!(order(&pair).await, "1 2 3");
+}
+
+/// The earlier consumer has handled message 1. The inbox had 2 and 3, and has lost them along with its first read.
+async fn restored_to_before_the_first_read() -> Pair {
+    let pair = having_sent(QUEUE, &[("a", "Placed"), ("a", "Paid"), ("b", "Placed")]).await;
+    pair.at_consumer("migrate --inbox --taken-over-queue=ledger.fifo");
+    sql(&pair.consumer, "DELETE FROM outbox_reading").await;
+    pair
+}
+
+fn restore(pair: &Pair, since: &str, options: &str) -> Ran {
+    let outbox = Outbox::on(&pair.database).env("SHOP_DATABASE_URL", pair.database.url());
+    let command =
+        format!("restore --reason lost --yes --producer shop,schema=public,destination={QUEUE}{since} {options}");
+    outbox.run(&command.split_whitespace().collect::<Vec<_>>())
+}
+
+#[tokio::test]
+async fn a_restore_asks_where_the_earlier_consumer_stopped() {
+    for has_read_again in [false, true] {
+        let pair = restored_to_before_the_first_read().await;
+        if has_read_again {
+            sql(&pair.consumer, "SELECT outbox_start_reading('ledger.fifo')").await;
+        }
+
+        for since in ["", ",since=1d"] {
+            assert_exit(&restore(&pair, since, ""), 1, "lacks 3 of the messages that count as sent before it took");
+        }
+        assert_eq!(order(&pair).await, "");
+    }
+}
+
+#[tokio::test]
+async fn with_that_time_a_restore_stores_only_the_later_messages() {
+    let pair = restored_to_before_the_first_read().await;
+    let since = format!(",since={}", created_at(&pair, 2).await);
+
+    assert_exit(&restore(&pair, &since, "--include-excluded"), 0, "2 messages backfilled");
+
+    assert_eq!(order(&pair).await, "2 3");
+}
+
+#[tokio::test]
+async fn the_time_in_its_question_leaves_all_of_them_to_the_earlier_consumer() {
+    let pair = joining_after_two(&["a", "b", "a"], &[]).await;
+    pair.at_consumer("migrate --inbox --taken-over-queue=ledger.fifo");
+    let question = restore(&pair, "", "").stdout;
+    let since = question.split('`').find(|quoted| quoted.starts_with("since=2")).unwrap();
+
+    assert_exit(&restore(&pair, &format!(",{since}"), ""), 0, "1 message backfilled");
+
+    assert_eq!(order(&pair).await, "3");
 }
