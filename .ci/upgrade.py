@@ -116,7 +116,8 @@ class Deployment:
         print(f"$ {program}: outbox {arguments}", file=self.log, flush=True)
         path = ROOT / "target" / ("debug" if program == TODAY else f"releases/{program}") / "outbox"
         env = {name: value for name, value in os.environ.items() if name.startswith("AWS_")}
-        env |= {"DATABASE_URL": self.url(role), "OUTBOX_QUEUE_URL": self.destination}
+        env |= {"DATABASE_URL": self.url(role), "CONSUMER_DATABASE_URL": self.url()}
+        env |= {"OUTBOX_QUEUE_URL": self.destination}
         process = subprocess.Popen([path, *arguments.split()], env=env, stdout=self.log, stderr=self.log)
         self.cleanup.enter_context(process)
         self.cleanup.callback(process.kill)
@@ -470,9 +471,14 @@ def main() -> None:
         sys.exit("DATABASE_URL and AWS_ENDPOINT_URL are not set: run `make check-upgrade`")
     if subprocess.call([ROOT / ".ci/build-release", RELEASE]) != 0:
         sys.exit(f"could not build {RELEASE}")
-    for kind in [Deployment, WithInbox, InboxFirst, ProducerFirst, QueueMove, Takeover, LateSubscriber]:
+
+    kinds = [Deployment, WithInbox, InboxFirst, ProducerFirst, QueueMove, Takeover, LateSubscriber]
+    by_name = {kind.__name__: kind for kind in kinds}
+    for name in sys.argv[1:] or by_name:
+        if name not in by_name:
+            sys.exit(f"there is no run {name}: choose from {', '.join(by_name)}")
         with ExitStack() as cleanup:
-            kind(cleanup).run()
+            by_name[name](cleanup).run()
 
 
 if __name__ == "__main__":
