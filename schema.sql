@@ -1638,17 +1638,8 @@ BEGIN
         IF current_setting('synchronous_commit') = 'off' THEN
             PERFORM set_config('synchronous_commit', 'on', true);
         END IF;
-        -- P11. `identity` is what a restore does not change. A message that has a cause may be
-        -- a replay with a new id, so it is known by that cause. Two inboxes are two consumers,
-        -- and `--apply-again` is a deliberate repeat.
-        setting := set_config('outbox.cause', jsonb_build_object(
-            'source', message.source, 'id', message.producer_id,
-            'identity', jsonb_build_array(
-                current_schema(),
-                coalesce(first_identity,
-                         jsonb_build_array(message.source, message.producer_id)),
-                message.reapplications),
-            'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
+        setting := set_config('outbox.cause', outbox_apply_cause(
+            message.source, message.producer_id, first_identity, message.reapplications), true);
         RETURN true;
     END IF;
 
@@ -1762,6 +1753,18 @@ BEGIN
 END
 $function$;
 
+--- function outbox_apply_cause(text, text, jsonb, integer)
+CREATE OR REPLACE FUNCTION outbox_apply_cause(source text, producer_id text, first_identity jsonb, reapplications integer)
+ RETURNS text
+ LANGUAGE sql
+AS $function$
+    SELECT jsonb_build_object(
+        'source', source, 'id', producer_id,
+        'identity', jsonb_build_array(
+            current_schema(), coalesce(first_identity, jsonb_build_array(source, producer_id)), reapplications),
+        'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text
+$function$;
+
 --- function outbox_apply_check_predecessor(bigint, bigint)
 CREATE OR REPLACE FUNCTION outbox_apply_check_predecessor(wanted bigint, predecessor bigint)
  RETURNS void
@@ -1818,6 +1821,98 @@ BEGIN
         END IF;
     END IF;
     RETURN false;
+END
+$function$;
+
+--- function outbox_apply_group(text, bigint[], text[])
+CREATE OR REPLACE FUNCTION outbox_apply_group(own_source text, ids bigint[], aggregate_ids text[], OUT causes text[], OUT applied_before bigint[])
+ RETURNS record
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    is_own CONSTANT boolean := own_source = (SELECT i.source FROM outbox_identity AS i);
+    required_types CONSTANT text[] := outbox_required_types();
+    own_timeout CONSTANT interval := nullif(current_setting('lock_timeout'), '0');
+    lock_timeout CONSTANT interval := least('50ms', own_timeout, current_setting('deadlock_timeout')::interval / 4);
+    locked text[];
+    -- An assignment costs less than PERFORM.
+    setting text;
+BEGIN
+    -- A group holds many locks, so it gives way before another transaction can become a deadlock's victim.
+    setting := set_config('lock_timeout', ceil(extract(epoch FROM lock_timeout) * 1000)::text, true);
+    setting := set_config('outbox.group', 'on', true);
+    -- The dispatcher trusts the response, so a crash must not undo the commit.
+    IF current_setting('synchronous_commit') = 'off' THEN
+        setting := set_config('synchronous_commit', 'on', true);
+    END IF;
+
+    EXECUTE format(
+        'DECLARE outbox_group NO SCROLL CURSOR WITH HOLD FOR SELECT outbox_apply_reject(%s, %L)', ids[1],
+        'has begun this shared transaction, which no function may end: remove the COMMIT');
+
+    -- The locks come first, so that the next statement sees what their last holders have committed.
+    locked := ARRAY(
+        SELECT a.id FROM (SELECT DISTINCT unnest(aggregate_ids) COLLATE "C") AS a (id)
+        WHERE pg_try_advisory_xact_lock(outbox_apply_lock(a.id)));
+
+    WITH member AS MATERIALIZED (
+        SELECT m.place, m.id, m.aggregate_id COLLATE "C" AS aggregate_id, o.lease_version, o.source, o.producer_id,
+               o.first_identity, o.reapplications
+        FROM unnest(ids, aggregate_ids) WITH ORDINALITY AS m (id, aggregate_id, place)
+        -- LIMIT keeps the conditions out of the lookup, which then uses the primary key.
+        LEFT JOIN LATERAL (
+            SELECT CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version, o.reapplications,
+                   coalesce(o.headers ->> 'outbox:source', own_source) AS source,
+                   CASE WHEN o.headers ->> 'outbox:source' IS NULL THEN o.id::text
+                        ELSE o.headers ->> 'outbox:id' END AS producer_id,
+                   CASE WHEN o.headers ->> 'outbox:source' IS NULL
+                        THEN outbox_own_identity(o.id, o.headers ->> 'outbox-cause')
+                        ELSE (SELECT jsonb_build_array(c.sender, c.key, c.place) FROM outbox_received_cause AS c
+                              WHERE c.message_id = o.id AND c.original_id IS NULL) END AS first_identity,
+                   o.aggregate_id = m.aggregate_id COLLATE "C" AND o.skip_reason IS NULL AND o.revision = 0
+                       AND o.key_id IS NULL
+                       AND (o.headers ->> 'outbox:source' IS NOT NULL OR o.aggregate_type = ANY (required_types))
+                       AND (SELECT true FROM outbox_call AS c WHERE c.message_id = o.id) IS NULL AS is_usual
+            FROM outbox AS o WHERE o.id = m.id LIMIT 1
+        ) AS o ON o.is_usual
+    ), run AS MATERIALIZED (
+        SELECT m.aggregate_id, array_agg(m.id) AS ids, min(m.id) AS first_id, max(m.id) AS last_id,
+               (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = m.aggregate_id) AS before
+        FROM member AS m
+        GROUP BY m.aggregate_id
+        HAVING is_own AND count(m.source) = count(*) AND m.aggregate_id = ANY (locked)
+    ), advanced AS (
+        -- If another handler has committed since a REPEATABLE READ snapshot, this is a serialization failure.
+        INSERT INTO outbox_applied_last (aggregate_id, message_id)
+        SELECT r.aggregate_id, r.last_id FROM run AS r
+        WHERE coalesce(r.before, 0) < r.first_id AND (
+            SELECT p.id FROM outbox AS p
+            WHERE (p.aggregate_id, p.id) > (r.aggregate_id, coalesce(r.before, 0))
+              AND (p.aggregate_id, p.id) < (r.aggregate_id, r.last_id)
+              AND p.status IN ('pending', 'processing', 'dead') AND p.id <> ALL (r.ids)
+            ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) IS NULL
+        ON CONFLICT (aggregate_id) DO UPDATE SET message_id = excluded.message_id
+        RETURNING aggregate_id
+    ), admitted AS MATERIALIZED (
+        SELECT m.*, r.before, m.aggregate_id IN (SELECT a.aggregate_id FROM advanced AS a) AS is_recorded
+        FROM member AS m LEFT JOIN run AS r USING (aggregate_id)
+    ), recorded AS (
+        INSERT INTO outbox_applied (message_id, revision, aggregate_id, lease_version, transaction_id)
+        SELECT a.id, 0, a.aggregate_id, a.lease_version, pg_current_xact_id()
+        FROM admitted AS a WHERE a.is_recorded ORDER BY a.place
+    )
+    SELECT array_agg(CASE WHEN a.is_recorded
+                          THEN outbox_apply_cause(a.source, a.producer_id, a.first_identity, a.reapplications) END
+                     ORDER BY a.place),
+           array_agg(a.before ORDER BY a.place)
+    INTO causes, applied_before FROM admitted AS a;
+
+    setting := set_config('outbox.cause', coalesce((array_remove(causes, NULL))[1], ''), true);
 END
 $function$;
 
@@ -1888,6 +1983,36 @@ BEGIN
                     'outbox_test_request', own_source)
         ELSE 'the idempotency key is missing or malformed: pass the idempotencykey of the event '
              'unchanged; in a test, get the request from outbox_test_request' END;
+END
+$function$;
+
+--- function outbox_apply_take_back(bigint[], bigint[])
+CREATE OR REPLACE FUNCTION outbox_apply_take_back(ids bigint[], last_applied bigint[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    aggregate text COLLATE "C";
+BEGIN
+    FOR place IN 1 .. cardinality(ids) LOOP
+        DELETE FROM outbox_applied AS a WHERE a.message_id = ids[place] AND a.transaction_id = pg_current_xact_id()
+        RETURNING a.aggregate_id INTO aggregate;
+        IF NOT FOUND THEN
+            PERFORM outbox_apply_reject(ids[place], 'has no record of this transaction: roll back');
+        END IF;
+
+        IF last_applied[place] IS NULL THEN
+            DELETE FROM outbox_applied_last AS l WHERE l.aggregate_id = aggregate;
+        ELSE
+            UPDATE outbox_applied_last AS l SET message_id = last_applied[place]
+            WHERE l.aggregate_id = aggregate AND l.message_id > last_applied[place];
+        END IF;
+    END LOOP;
 END
 $function$;
 
@@ -3602,12 +3727,20 @@ CREATE OR REPLACE FUNCTION outbox_guard_in_time(aggregate_id text)
 AS $function$
 #variable_conflict use_column
 BEGIN
-    INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_guard_in_time.aggregate_id)
-    ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
-EXCEPTION WHEN lock_not_available THEN
-    RAISE EXCEPTION 'another transaction has written a message for aggregate % and did not end within lock_timeout (%): repeat yours, and write messages last, right before the commit',
-        outbox_guard_in_time.aggregate_id, current_setting('lock_timeout')
-        USING ERRCODE = 'lock_not_available';
+    IF current_setting('outbox.group', true) = 'on' THEN
+        INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_guard_in_time.aggregate_id)
+        ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+        RETURN;
+    END IF;
+
+    BEGIN
+        INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_guard_in_time.aggregate_id)
+        ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+    EXCEPTION WHEN lock_not_available THEN
+        RAISE EXCEPTION 'another transaction has written a message for aggregate % and did not end within lock_timeout (%): repeat yours, and write messages last, right before the commit',
+            outbox_guard_in_time.aggregate_id, current_setting('lock_timeout')
+            USING ERRCODE = 'lock_not_available';
+    END;
 END
 $function$;
 
@@ -8012,6 +8145,9 @@ REVOKE EXECUTE ON FUNCTION outbox_apply_again(bigint[], bigint[], text, text) FR
 --- revoke EXECUTE on outbox_apply_call(bigint, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_apply_call(bigint, bigint) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_apply_cause(text, text, jsonb, integer)
+REVOKE EXECUTE ON FUNCTION outbox_apply_cause(text, text, jsonb, integer) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_apply_check_predecessor(bigint, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_apply_check_predecessor(bigint, bigint) FROM PUBLIC;
 
@@ -8020,6 +8156,9 @@ REVOKE EXECUTE ON FUNCTION outbox_apply_check_wrapper(bigint, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_apply_duplicate(bigint, integer, text[])
 REVOKE EXECUTE ON FUNCTION outbox_apply_duplicate(bigint, integer, text[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_apply_group(text, bigint[], text[])
+REVOKE EXECUTE ON FUNCTION outbox_apply_group(text, bigint[], text[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_apply_lock(text)
 REVOKE EXECUTE ON FUNCTION outbox_apply_lock(text) FROM PUBLIC;
@@ -8035,6 +8174,9 @@ REVOKE EXECUTE ON FUNCTION outbox_apply_reject(bigint, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_apply_reject_key(text, text)
 REVOKE EXECUTE ON FUNCTION outbox_apply_reject_key(text, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_apply_take_back(bigint[], bigint[])
+REVOKE EXECUTE ON FUNCTION outbox_apply_take_back(bigint[], bigint[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_apply_wait(bigint, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_apply_wait(bigint, bigint) FROM PUBLIC;

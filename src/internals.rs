@@ -317,3 +317,12 @@ pub fn gate_kinds() -> Vec<serde_json::Value> {
 pub fn system_schema() -> serde_json::Value {
     crate::config::system::keys::json_schema()
 }
+
+/// What calls a service's functions, so that a test can choose the messages of a request.
+pub async fn handler(
+    service: &crate::service::Service,
+    store: &Store,
+    timeout: Duration,
+) -> Result<crate::inbox::handler::Handler<()>, StoreError> {
+    service.handler(store, timeout).await
+}

@@ -145,6 +145,7 @@ fn a_wrong_ledger_is_found() {
     let right = Ledger {
         entries: 7,
         messages: 7,
+        transactions: 3,
         out_of_order: 0,
         ordered_cents: 900,
         captured_cents: 900,
@@ -173,6 +174,7 @@ async fn a_demo_with_metrics_leaves_a_prometheus_in_which_every_panel_has_data_o
     let report: Value = serde_json::from_slice(&ran.stdout).unwrap();
     let messages_of = |group: &str| report[group]["messages"].as_u64().unwrap();
     assert_eq!(messages_of("undisturbed") + messages_of("disturbed"), 1_799);
+    assert!(report["ledger"]["transactions"].as_u64().unwrap() < 1_799, "{}", report["ledger"]);
     let address = report["prometheus"].as_str().unwrap().strip_prefix("http://").unwrap();
     // the dispatchers have ended
     let prometheus = Prometheus::at_the_end(address).await;

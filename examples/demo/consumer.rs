@@ -13,7 +13,8 @@ pub(crate) async fn run(name: &str) -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let pool = PgPool::connect(&std::env::var("DATABASE_URL").context("DATABASE_URL is not set")?).await?;
 
-    let mut functions = Functions::with_classifier((), classify).on(MERCHANT_CREDITED, book);
+    // `book` has no effect outside its transaction, so the events of a backlog can share one.
+    let mut functions = Functions::with_classifier((), classify).share_transactions().on(MERCHANT_CREDITED, book);
     for event_type in LIFECYCLE {
         functions = functions.on(event_type, book);
     }

@@ -7,6 +7,8 @@ use serde::Serialize;
 pub(crate) struct Ledger {
     pub(crate) entries: i64,
     pub(crate) messages: i64,
+    /// Those that have written the entries.
+    pub(crate) transactions: i64,
     /// Entries that follow a later event of their aggregate.
     pub(crate) out_of_order: i64,
     /// The sum of the shop's orders.

@@ -218,6 +218,8 @@ impl Report {
         row("booked twice", (ledger.entries - ledger.messages).to_string());
         let Ledger { ordered_cents, captured_cents, credited_cents, .. } = ledger;
         row("ledger", format!("{ordered_cents} cents ordered, {captured_cents} captured, {credited_cents} credited"));
+        let mean_events = ledger.entries as f64 / ledger.transactions as f64;
+        row("transactions", format!("{} at the ledger, with a mean of {mean_events:.1} events", ledger.transactions));
 
         for (name, latency, which) in [
             ("latency", self.undisturbed, "undisturbed messages, from enqueue to ledger"),

@@ -231,7 +231,14 @@ impl RecordReader {
 /// contradict nothing.
 fn classify(outcome: &Outcome) -> Option<Response> {
     match (outcome, outcome.origin()) {
-        (Outcome::Applied | Outcome::Unclassified { .. } | Outcome::Untried | Outcome::Withheld, _) => None,
+        (
+            Outcome::Applied
+            | Outcome::Unclassified { .. }
+            | Outcome::Untried
+            | Outcome::Withheld
+            | Outcome::RolledBack,
+            _,
+        ) => None,
         (Outcome::Published { .. }, _) => Some(Response::Success),
         (Outcome::TimedOut { .. }, _) | (_, Origin::GatewayTimeout) => Some(Response::Timeout),
         (_, Origin::Deferral | Origin::InvalidPayload) => Some(Response::Refusal),

@@ -36,8 +36,10 @@ use tracing::Instrument as _;
 
 use self::calls::CallRecords;
 use self::connection::CallConnection;
+use self::group::GroupApplier;
 use self::remote::RemoteType;
 use self::report::ErrorHook;
+use self::sharing::SharedSets;
 use self::transaction::{APPLY_FAILED, Applier, Deadline, OVERTIME, ensure_ended};
 use crate::database_error::describe;
 use crate::message::Message;
@@ -51,9 +53,13 @@ pub(crate) mod calls;
 mod connection;
 mod error;
 mod event;
+pub(crate) mod group;
+mod plan;
 mod pool_share;
 pub(crate) mod remote;
 pub(crate) mod report;
+pub(crate) mod shared_set;
+pub(crate) mod sharing;
 pub(crate) mod transaction;
 
 pub use crate::model::cause::Cause;
@@ -66,6 +72,9 @@ pub(crate) const DESTINATION: &str = "handler";
 /// The destination of every [`Handler`]. A dispatcher knows by it that a function runs in its own process,
 /// also behind a publisher that wraps the handler.
 pub(crate) static IN_PROCESS: LazyLock<Destination> = LazyLock::new(|| Destination::new(DESTINATION));
+
+/// The same for a handler whose functions share transactions.
+pub(crate) static IN_PROCESS_SHARING: LazyLock<Destination> = LazyLock::new(|| Destination::new(DESTINATION));
 
 /// A request starts no further message after this, so that each has nearly the whole timeout.
 const MAX_BATCH_TIME: Duration = Duration::from_millis(250);
@@ -82,6 +91,8 @@ struct TimeLimits {
     start_by: Instant,
     /// A function that is still running is cancelled then.
     end_by: Instant,
+    /// The functions have run before in this request, in a group that was rolled back.
+    is_rerun: bool,
 }
 
 /// The result of a message that was not applied.
@@ -106,7 +117,7 @@ where
 pub(crate) type TransactionFn =
     Arc<dyn for<'a, 'c> Fn(Event, &'a mut PgTransaction<'c>) -> BoxFuture<'a, Result<(), HandlerError>> + Send + Sync>;
 
-/// What consecutive calls share. Each has a transaction of its own in any case.
+/// What consecutive calls share, unless their functions share a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sharing {
     Nothing,
@@ -133,6 +144,8 @@ pub struct Handler<F> {
     error_hook: Option<ErrorHook>,
     source: String,
     applier: Applier,
+    groups: GroupApplier,
+    shared_sets: SharedSets,
     publish_timeout: Duration,
     sharing: Sharing,
     /// `None`: all types.
@@ -190,6 +203,8 @@ impl<F> Handler<F> {
             error_hook: None,
             source: schema::own_source(inbox).await?,
             applier: Applier::new(&schema),
+            groups: GroupApplier::new(&schema),
+            shared_sets: SharedSets::new(),
             publish_timeout,
             sharing: Sharing::Nothing,
             aggregate_types: None,
@@ -240,7 +255,11 @@ impl<F> Handler<F> {
         }
 
         let start_by = Instant::now() + MAX_BATCH_TIME.min(self.publish_timeout / 2);
-        let limits = TimeLimits { start_by, end_by: Instant::now() + self.publish_timeout };
+        let limits = TimeLimits { start_by, end_by: Instant::now() + self.publish_timeout, is_rerun: false };
+        if self.may_share(messages) {
+            return Box::pin(self.handle_sharing(messages, limits)).await;
+        }
+
         let per_connection = if self.sharing == Sharing::Connection { usize::MAX } else { 1 };
         let mut results = Vec::with_capacity(messages.len());
 
@@ -339,6 +358,8 @@ impl<F> Handler<F> {
         let mut tx = connection.begin().await.map_err(HandlerError::of_own_step("BEGIN failed"))?;
         let mut rest = messages;
         let deadline = Some(Deadline { at: limits.end_by, store: &self.store });
+        let rerun_hook = self.error_hook.as_ref().filter(|_| limits.is_rerun).map(ErrorHook::except_timeouts);
+        let error_hook = rerun_hook.as_ref().or(self.error_hook.as_ref());
 
         let last_outcome = loop {
             let [message, later @ ..] = rest else { return Ok(()) };
@@ -356,7 +377,7 @@ impl<F> Handler<F> {
                 }
                 Ok((self.applier.commit_and_begin(&mut tx, uncommitted).await?, Some(tx)))
             };
-            let call = report::errors(call, self.error_hook.as_ref(), message, &self.source);
+            let call = report::errors(call, error_hook, message, &self.source);
 
             let (outcome, next_tx) = call.instrument(span).await?;
             let Some(next_tx) = next_tx else { break outcome };
@@ -398,7 +419,8 @@ impl<F: 'static> Publisher for Handler<F> {
     }
 
     fn limits(&self, destination: &Destination) -> Limits {
-        Limits { entries: if self.accepts_runs(destination) { MAX_BATCH_MESSAGES } else { 1 }, bytes: usize::MAX }
+        let entries = if self.shared_sets.is_empty() { MAX_BATCH_MESSAGES } else { shared_set::MAX_EVENTS };
+        Limits { entries: if self.accepts_runs(destination) { entries } else { 1 }, bytes: usize::MAX }
     }
 
     fn size(&self, message: &Message) -> usize {

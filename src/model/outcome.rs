@@ -164,6 +164,9 @@ pub enum Outcome {
     /// Not started, because its turn did not come in time. The message is released, and this does not count as
     /// an attempt.
     Withheld,
+    /// Its function has run in a shared transaction, which has failed through no known fault of this message. The
+    /// message is released and then sent alone, and this does not count as an attempt.
+    RolledBack,
 }
 
 impl Outcome {
@@ -179,9 +182,9 @@ impl Outcome {
         matches!(self, Self::Published { .. } | Self::Applied)
     }
 
-    /// Whether the message was left out of its request.
+    /// Whether the message was left out of its request, or its part in that was undone.
     pub(crate) const fn is_unsent(&self) -> bool {
-        matches!(self, Self::Untried | Self::Withheld)
+        matches!(self, Self::Untried | Self::Withheld | Self::RolledBack)
     }
 
     /// Why it has failed or was deferred.
@@ -194,7 +197,7 @@ impl Outcome {
             | Self::Unavailable { error, .. }
             | Self::TimedOut { error }
             | Self::Unclassified { error } => Some(error),
-            Self::Published { .. } | Self::Applied | Self::Untried | Self::Withheld => None,
+            Self::Published { .. } | Self::Applied | Self::Untried | Self::Withheld | Self::RolledBack => None,
         }
     }
 
@@ -206,7 +209,7 @@ impl Outcome {
             | Self::Unavailable { error, .. }
             | Self::TimedOut { error }
             | Self::Unclassified { error } => Some(error),
-            Self::Published { .. } | Self::Applied | Self::Untried | Self::Withheld => None,
+            Self::Published { .. } | Self::Applied | Self::Untried | Self::Withheld | Self::RolledBack => None,
         }
     }
 
@@ -225,7 +228,7 @@ impl Outcome {
             Self::Unavailable { .. } => "unavailable",
             Self::TimedOut { .. } => "timed out",
             Self::Unclassified { .. } => "unclassified",
-            Self::Untried | Self::Withheld => "untried",
+            Self::Untried | Self::Withheld | Self::RolledBack => "untried",
         }
     }
 }
@@ -317,7 +320,7 @@ impl Patience {
                 delay: jitter(wait.min(MAX_OUTAGE_WAIT)),
                 error: clean(&format!("{UNAVAILABLE}{error}")),
             }),
-            Outcome::Unclassified { .. } | Outcome::Untried | Outcome::Withheld => None,
+            Outcome::Unclassified { .. } | Outcome::Untried | Outcome::Withheld | Outcome::RolledBack => None,
         }
     }
 

@@ -115,7 +115,7 @@ impl Service {
     /// One of their event types has a function already.
     #[track_caller]
     pub fn functions<S, E>(mut self, functions: Functions<S, E>) -> Self {
-        Arc::make_mut(&mut self.functions).merge(functions.table);
+        Arc::make_mut(&mut self.functions).merge(functions.into_table());
         self
     }
 
@@ -285,7 +285,7 @@ impl Service {
     /// By default, quick events share a claim and a request, and each call takes its own connection from
     /// the pool. With `true`, they also share a connection, so **the pool's hooks do not run between
     /// them**: see [`Handler::batching`](crate::handler::Handler::batching). With `false`, they share no
-    /// request.
+    /// request, so the start refuses that beside [`Functions::share_transactions`].
     pub fn batching(self, is_batching: bool) -> Self {
         Self { sharing: Sharing::of_batching(is_batching), ..self }
     }

@@ -15,6 +15,8 @@ use super::event_type::EventType;
 use super::payload;
 use super::trace::{self, Trace};
 use crate::inbox::handler::remote::{CallSettings, FirstStep, RemoteFunction};
+use crate::inbox::handler::shared_set::SharedSet;
+use crate::inbox::handler::sharing::SharedSets;
 use crate::inbox::handler::{self, HandlerError, TransactionFn};
 use crate::message::validation::MAX_BYTES;
 use crate::model::event_type::unversioned;
@@ -29,6 +31,8 @@ struct Registered {
     function: TransactionFn,
     /// What runs before that, for a function in two steps.
     call: Option<RemoteCall>,
+    /// Set if its events may share a transaction, with those of the same set.
+    set: Option<Arc<SharedSet>>,
 }
 
 #[derive(Clone)]
@@ -132,7 +136,7 @@ impl FunctionTable {
         });
 
         let call = Some(RemoteCall { first_step, settings: CallSettings::default() });
-        self.insert(Key::of(event_type, Content::Payload), Registered { function, call });
+        self.insert(Key::of(event_type, Content::Payload), Registered { function, call, set: None });
     }
 
     /// The settings of a function in two steps, for the method that changes one of them.
@@ -150,6 +154,30 @@ impl FunctionTable {
         self.by_key.iter().filter_map(|(&Key { aggregate_type, event_type, .. }, registered)| {
             Some(RemoteFunction { aggregate_type, event_type, settings: registered.call.as_ref()?.settings })
         })
+    }
+
+    /// Makes one set of all functions that make no remote call.
+    pub(super) fn share_transactions(&mut self) {
+        let set = Arc::default();
+        for registered in self.by_key.values_mut().filter(|registered| registered.call.is_none()) {
+            registered.set = Some(Arc::clone(&set));
+        }
+    }
+
+    /// It leaves out a type whose tombstones have a function in another set, since only the type decides.
+    pub(super) fn shared_sets(&self) -> SharedSets {
+        let mut sets = SharedSets::new();
+        for (&key, Registered { set, .. }) in &self.by_key {
+            let Some(set) = set else { continue };
+            let mut of_type = self
+                .by_key
+                .range(Key { content: Content::Payload, ..key }..=Key { content: Content::Tombstone, ..key });
+
+            if of_type.all(|(_, other)| other.set.as_ref().is_some_and(|other| Arc::ptr_eq(other, set))) {
+                sets.entry(key.aggregate_type).or_default().insert(key.event_type, Arc::clone(set));
+            }
+        }
+        sets
     }
 
     /// Adds all functions of another table.
@@ -246,7 +274,7 @@ where
 
         Box::pin(trace::handling(trace_of(&event), function(event, tx)))
     });
-    Registered { function, call: None }
+    Registered { function, call: None, set: None }
 }
 
 /// A call's result as it is stored.

@@ -58,12 +58,22 @@ const MAX_KEY_LIFETIME: Duration = Duration::from_hours(100 * 365 * 24);
 pub struct Functions<S, E> {
     state: Arc<S>,
     classify: Arc<dyn Fn(E) -> HandlerError + Send + Sync>,
-    pub(super) table: FunctionTable,
+    table: FunctionTable,
+    shares_transactions: bool,
 }
 
 impl<S, E> fmt::Debug for Functions<S, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.table.fmt(f)
+    }
+}
+
+impl<S, E> Functions<S, E> {
+    pub(super) fn into_table(mut self) -> FunctionTable {
+        if self.shares_transactions {
+            self.table.share_transactions();
+        }
+        self.table
     }
 }
 
@@ -112,7 +122,12 @@ impl<S: Send + Sync + 'static, E: 'static> Functions<S, E> {
         state: impl Into<Arc<S>>,
         classify: impl Fn(E) -> HandlerError + Send + Sync + 'static,
     ) -> Self {
-        Self { state: state.into(), classify: Arc::new(classify), table: FunctionTable::default() }
+        Self {
+            state: state.into(),
+            classify: Arc::new(classify),
+            table: FunctionTable::default(),
+            shares_transactions: false,
+        }
     }
 
     /// Calls `function` for each event of this type. An event without a function fails and is
@@ -128,6 +143,34 @@ impl<S: Send + Sync + 'static, E: 'static> Functions<S, E> {
     ) -> Self {
         self.table.add(event_type, bound(Arc::clone(&self.state), Arc::clone(&self.classify), function));
         self
+    }
+
+    /// Lets waiting events of these functions share a transaction, which works off a backlog several times as fast.
+    ///
+    /// **It is not the default, because it asks more of each function:**
+    ///
+    /// * A function that has succeeded runs again if a later one of its transaction fails. So all of its effects must
+    ///   be in `tx`.
+    /// * The events also share `now()`, whatever one of them sets with `SET LOCAL`, their row locks and their deferred
+    ///   constraints. The pool's hooks do not run between them.
+    /// * A slow function holds the locks of all the others.
+    ///
+    /// The functions are called one by one, and each event still takes effect once and in order. A failure counts
+    /// only against its own event. No event waits for others to arrive, and [remote calls](Self::on_remote) never share.
+    ///
+    /// ```
+    /// # use ordered_outbox::service::{Event, EventType, Functions};
+    /// # const PAID: EventType<i64> = EventType::new("order", "OrderPaid");
+    /// # struct Ledger;
+    /// # impl Ledger {
+    /// #     async fn book(&self, _: Event<i64>, _: &mut sqlx::PgTransaction<'_>) -> anyhow::Result<()> { Ok(()) }
+    /// # }
+    /// let functions = Functions::new(Ledger).on(PAID, Ledger::book).share_transactions();
+    /// ```
+    ///
+    /// [`Test::deliver_together`](super::Test::deliver_together) tries that in a test.
+    pub fn share_transactions(self) -> Self {
+        Self { shares_transactions: true, ..self }
     }
 
     /// Handles each event of this type in two steps, so that no transaction waits for another system.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::join_all;
@@ -16,8 +17,8 @@ use super::key_lifetimes;
 use crate::config::dispatcher::MAX_LONG_LEASE;
 use crate::display::sentence::safe;
 use crate::inbox;
-use crate::inbox::handler::Handler;
 use crate::inbox::handler::remote::RemoteFunction;
+use crate::inbox::handler::{Handler, Sharing};
 use crate::inbox::subscription;
 use crate::publisher::Publisher as _;
 use crate::repair::reconcile::pair::Verdict;
@@ -26,6 +27,7 @@ use crate::runtime::part::Part;
 use crate::runtime::reconciler::Reconciler;
 use crate::runtime::setup::Setup;
 use crate::runtime::start::{self, StartupFailed, Waiting};
+use crate::store::{Store, StoreError};
 use crate::telemetry::scope;
 use crate::transport::client::AnyClient;
 
@@ -96,6 +98,13 @@ impl Service {
     /// Finds the mistakes that need no database.
     fn check_description(&self) -> Result<(), String> {
         self.check_inbox_timeout()?;
+        if self.sharing == Sharing::Nothing && !self.functions.shared_sets().is_empty() {
+            return Err(
+                "`batching(false)` gives each event a request of its own, so `share_transactions` would have no \
+                        effect: remove one of the two"
+                    .to_owned(),
+            );
+        }
         key_lifetimes::check_versions(&Vec::from_iter(self.functions.remote_functions()))?;
 
         #[cfg(feature = "config-file")]
@@ -163,6 +172,15 @@ impl Service {
         Ok(Prepared { parts, reconcilers })
     }
 
+    /// Calls the functions for the messages of this store, apart from their remote calls.
+    pub(crate) async fn handler(&self, store: &Store, timeout: Duration) -> Result<Handler<()>, StoreError> {
+        let function = Arc::clone(&self.functions).combined();
+        let handler = Handler::of_transactions(self.pool.clone(), store, timeout, function).await?;
+
+        let handler = handler.sharing(self.sharing).sharing_transactions(self.functions.shared_sets());
+        Ok(handler.reporting_to(self.error_hook.clone()))
+    }
+
     async fn part(&self, setup: Setup) -> Result<(String, Part), Error> {
         #[cfg(feature = "sqs")]
         let setup = setup.with_aws(&self.aws);
@@ -178,9 +196,7 @@ impl Service {
 
         let mut handler = None;
         if own.is_inbox || !own.own_types.is_empty() {
-            let function = Arc::clone(&self.functions).combined();
-            let timeout = setup.config.publish_timeout;
-            let all = Handler::<()>::of_transactions(self.pool.clone(), &opened.store, timeout, function).await;
+            let all = self.handler(&opened.store, setup.config.publish_timeout).await.map_err(unavailable)?;
             let aggregate_types = (!own.is_inbox).then(|| own.own_types.clone());
 
             let is_own =
@@ -188,7 +204,6 @@ impl Service {
             let remote_functions = self.functions.remote_functions().filter(is_own).collect();
             let first_step = Arc::clone(&self.functions).first_step();
 
-            let all = all.map_err(unavailable)?.sharing(self.sharing).reporting_to(self.error_hook.clone());
             let own_types = all.for_types(aggregate_types).with_functions_for(self.functions.types(&BTreeSet::new()));
             handler = Some(own_types.calling_remotely(remote_functions, &first_step).await.map_err(unavailable)?);
         }

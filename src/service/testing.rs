@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use sqlx::postgres::PgRow;
-use sqlx::{AssertSqlSafe, Connection as _, Row as _};
+use sqlx::{AssertSqlSafe, Connection as _, PgTransaction, Row as _};
 
 use super::builder::Service;
 use super::error::Error;
@@ -15,6 +15,7 @@ use super::event::{Event, TEST_SOURCE};
 use super::event_type::EventType;
 use super::outbox::in_schema;
 use crate::enqueue::headers;
+use crate::inbox::handler::group::{Group, GroupApplier, GroupFailure};
 use crate::inbox::handler::remote::{FirstStep, with_result};
 use crate::inbox::handler::transaction::{Applier, ensure_ended};
 use crate::inbox::handler::{self, EventTimes, HandlerError, TransactionFn};
@@ -138,6 +139,102 @@ impl Test {
         delivered
     }
 
+    /// Delivers these events in one transaction, as production may if their functions
+    /// [share transactions](super::Functions::share_transactions). Each function runs twice, since the whole group
+    /// gets the rollback check.
+    ///
+    /// ```no_run
+    /// # use ordered_outbox::service::{EventType, HandlerError, Test};
+    /// # const PAID: EventType<i64> = EventType::new("order", "OrderPaid");
+    /// # async fn test(test: Test) -> Result<(), HandlerError> {
+    /// test.deliver_together([PAID.message("order-1", &1999)?, PAID.message("order-2", &500)?]).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The first error of a function, or that of the commit. None of the events has then taken effect, and none blocks
+    /// its aggregate. Production would try them again without that one, and then try it alone.
+    ///
+    /// # Panics
+    /// The events do not all belong to one set of functions that shares transactions, or a function writes outside its
+    /// transaction.
+    pub async fn deliver_together(&self, messages: impl IntoIterator<Item = NewMessage>) -> Result<(), HandlerError> {
+        let messages: Vec<_> = messages.into_iter().collect();
+        let Some(first) = messages.first() else { return Ok(()) };
+        self.assert_one_group(first, &messages);
+
+        let schema = self.schema_of(first);
+        let mut stored = Vec::new();
+        for message in &messages {
+            message.validate()?;
+            stored.push(self.store(&schema, &self.unfinished_try_of(message.clone())?).await?);
+        }
+
+        let applier = GroupApplier::new(&quoted(&schema));
+        if self.checks_rollback {
+            let rolled_back = async {
+                let mut tx = self.service.pool.begin().await?;
+                let result = self.call_together(&applier, &mut tx, &stored).await;
+                tx.rollback().await?;
+                result.map(drop)
+            };
+            self.assert_no_write("a function of the group", rolled_back).await?;
+        }
+
+        let mut connection = self.service.pool.acquire().await?;
+        let mut tx = connection.begin().await?;
+        self.call_together(&applier, &mut tx, &stored).await?.commit(tx).await?;
+        ensure_ended(&connection).inspect_err(|_| connection.close_on_drop())?;
+
+        self.unfinished().retain(|_, unfinished| !messages.contains(&unfinished.message));
+        Ok(())
+    }
+
+    fn assert_one_group(&self, first: &NewMessage, messages: &[NewMessage]) {
+        let sets = self.service.functions.shared_sets();
+        let set_of = |message: &NewMessage| sets.get(message.aggregate_type.as_str())?.get(message.event_type.as_str());
+
+        for message in messages {
+            let is_same_set = set_of(first).zip(set_of(message)).is_some_and(|(one, other)| Arc::ptr_eq(one, other));
+            assert!(
+                is_same_set && self.schema_of(message) == self.schema_of(first),
+                "{} never shares a transaction with {}: give both a function in one `Functions` with \
+                 `share_transactions`, which must not be remote, and let both be received or both be the service's own",
+                message.event_type,
+                first.event_type
+            );
+        }
+    }
+
+    /// Records these stored events, each of which follows its idempotency key, and calls their functions.
+    async fn call_together<'a>(
+        &self,
+        applier: &'a GroupApplier,
+        tx: &mut PgTransaction<'_>,
+        stored: &[(String, handler::Event)],
+    ) -> Result<Group<'a>, HandlerError> {
+        let mut source = "";
+        let mut keys = Vec::new();
+        for (key, event) in stored {
+            let (own_source, id) = key.rsplit_once('-').ok_or("the idempotency key has no id")?;
+            source = own_source;
+            keys.push((id.parse()?, event.aggregate_id.as_str()));
+        }
+
+        let mut group = applier.record(tx, source, &keys).await?;
+        if group.members().len() < stored.len() {
+            return Err("an aggregate is locked, or has an unfinished message: deliver its events one by one".into());
+        }
+
+        let function = Arc::clone(&self.service.functions).combined();
+        for (_, event) in stored {
+            let called = group.call_next(tx, event.clone(), &function, None).await;
+            called.map_err(|(GroupFailure::Failed(error) | GroupFailure::Committed(error))| error)?;
+        }
+        Ok(group)
+    }
+
     /// Gives up the failed event that blocks this aggregate, as an operator's skip does.
     ///
     /// # Panics
@@ -168,10 +265,8 @@ impl Test {
     }
 
     async fn try_once(&self, tried: &mut Unfinished) -> Result<(), HandlerError> {
-        let Service { pool, own_types, functions, .. } = &self.service;
-        let outbox = self.service.own_outbox();
-        let inbox = self.service.inbox().filter(|_| !own_types.contains(&tried.message.aggregate_type));
-        let schema = inbox.unwrap_or(&outbox.schema);
+        let Service { pool, functions, .. } = &self.service;
+        let schema = &self.schema_of(&tried.message);
         let (key, event) = self.store(schema, tried).await?;
 
         let function = Arc::clone(functions).combined();
@@ -191,6 +286,12 @@ impl Test {
         let uncommitted = applier.apply(&mut tx, &key, event, &function, None).await?;
         applier.commit(tx, uncommitted).await?;
         ensure_ended(&connection).inspect_err(|_| connection.close_on_drop())
+    }
+
+    /// The inbox, unless the message is one of the service's own.
+    fn schema_of(&self, message: &NewMessage) -> String {
+        let inbox = self.service.inbox().filter(|_| !self.service.own_types.contains(&message.aggregate_type));
+        inbox.map_or_else(|| self.service.own_outbox().schema.into_owned(), str::to_owned)
     }
 
     /// Stores the message where nothing dispatches it. Returns its idempotency key, and what a handler would get.
@@ -245,25 +346,32 @@ impl Test {
         event: handler::Event,
         tried: &mut Unfinished,
     ) -> Result<(), HandlerError> {
+        let subject = format!("the function for {}", event.event_type);
+        let rolled_back = async {
+            let call_result = self.call(first_step, event.clone(), tried).await?;
+            let mut tx = self.service.pool.begin().await?;
+            let result = with_result(function, call_result)(event, &mut tx).await;
+            tx.rollback().await?;
+            result
+        };
+        self.assert_no_write(&subject, rolled_back).await
+    }
+
+    async fn assert_no_write(
+        &self,
+        subject: &str,
+        rolled_back: impl Future<Output = Result<(), HandlerError>>,
+    ) -> Result<(), HandlerError> {
         let pool = &self.service.pool;
-        let name = event.event_type.clone();
         let before = states(&mut *pool.acquire().await?).await?;
 
-        let result = match self.call(first_step, event.clone(), tried).await {
-            Ok(call_result) => {
-                let mut tx = pool.begin().await?;
-                let result = with_result(function, call_result)(event, &mut tx).await;
-                tx.rollback().await?;
-                result
-            }
-            Err(error) => Err(error),
-        };
+        let result = rolled_back.await;
 
         let changed = Vec::from_iter(changed_since(&before, &mut *pool.acquire().await?).await?).join(", ");
         assert!(
             changed.is_empty(),
-            "the function for {name} was rolled back, but {changed} kept a write, which every retry would repeat: \
-             write only through `tx`, and give each test a database of its own"
+            "{subject} was rolled back, but {changed} kept a write, which every retry would repeat: write only through \
+             `tx`, and give each test a database of its own"
         );
         result
     }

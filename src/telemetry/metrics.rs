@@ -499,6 +499,18 @@ const CONTRADICTIONS: Metric = own(
     &[CONTRADICTION],
     "Responses of a handler that its record contradicted. Successes count only with --require-apply",
 );
+const GROUP_EVENTS: Metric = own(
+    "outbox_group_events",
+    Kind::Histogram(&[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0]),
+    &[],
+    "Events of each committed transaction that Rust functions have shared",
+);
+const GROUP_FALLBACKS: Metric = own(
+    "outbox_group_fallbacks_total",
+    Kind::Counter,
+    &[Label { name: "reason", values: Values::Known(Fallback::LABELS) }],
+    "Groups that could not share a transaction as planned, by reason",
+);
 pub(crate) const SAMPLED_AT: Metric = of_table(
     "outbox_sample_timestamp_seconds",
     &[],
@@ -614,6 +626,8 @@ pub const CATALOG: &[Metric] = &[
     RECEIVER_LAG,
     RECORDS_EXPIRED,
     CONTRADICTIONS,
+    GROUP_EVENTS,
+    GROUP_FALLBACKS,
     RECONCILE_DIFFERENCES,
     RECONCILE_MESSAGES,
     RECONCILED_AT,

@@ -80,6 +80,11 @@ async fn handle(event: Event<String>, tx: &mut PgTransaction<'_>) -> Result<(), 
     book(event, tx).await
 }
 
+/// The inbox's events share transactions, so a crash there takes a whole group with it.
+async fn handle_in_group((): &(), event: Event<String>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
+    handle(event, tx).await
+}
+
 async fn record((): &(), event: Event<String>, (): (), tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
     sqlx::query("INSERT INTO entries (value) VALUES ($1)").bind(event.payload).execute(&mut **tx).await?;
     Ok(())
@@ -96,7 +101,7 @@ async fn the_crashing_application() {
     let pool = PgPoolOptions::new().max_connections(20).connect(&url).await.unwrap();
     let service = Service::new("shop", pool)
         .on(STEP, handle)
-        .on(BILLED, handle)
+        .functions(Functions::new(()).on(BILLED, handle_in_group).share_transactions())
         .functions(Functions::new(()).on_remote(CHARGE, work, record))
         .ignore(NOTED.name())
         .handle_own("order")

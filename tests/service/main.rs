@@ -31,5 +31,6 @@ mod readiness;
 mod remote;
 mod schema_names;
 mod settings;
+mod sharing;
 mod starts;
 mod stored_once;

@@ -177,7 +177,7 @@ BEGIN
         (65, 'fill typed state', '6ffab7ec2c69dd620bfc5e88b3a9733a1ae61645e45b2c2485a568a05e4640edda4f994a23a91d29ca311ceba401c850'),
         (66, 'read typed state', 'a57d46bb5f3d03f59dbb1ed87d1c8c076095e038a7bcbb6e1139a4b1ba84ecfee289919ea83500946c4b18380179b621'),
         (67, 'runs', 'ee789b596d864ba016d057a395e2e9cc3a3614fb8d78452c3766c50304329c6a065dfe314eaece7970ae11594704c8c7'),
-        (68, 'waits in doubt', 'b511ed901acb461820b312cba3b10818bb13598ea22b8b87d923a0f729fe3c5f0aab667813f015e1d72353285ff0ab4d')
+        (68, 'waits in doubt', '3001765c4cddfe938208336cf648c3d25dad9c9714d157101efd08f7d1fbd489e795ee1ae6efe0313f5a26dc0a22c4ef')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -21148,7 +21148,7 @@ END
 $$;
 $outbox_sql$),
 
-(68, 'waits in doubt', 'b511ed901acb461820b312cba3b10818bb13598ea22b8b87d923a0f729fe3c5f0aab667813f015e1d72353285ff0ab4d',
+(68, 'waits in doubt', '3001765c4cddfe938208336cf648c3d25dad9c9714d157101efd08f7d1fbd489e795ee1ae6efe0313f5a26dc0a22c4ef',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 68;',
 $outbox_sql$-- An inbox waits where a link leaves it in doubt, and a purge keeps what a schedule needs. It rewrites no table.
 
@@ -21198,6 +21198,290 @@ COMMENT ON COLUMN outbox_identity.had_receivers_at IS
     'When this inbox last had a receiver with a route lease, to within a day. NULL if it never had one';
 
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
+
+-- This function locks the message's aggregate and records the message (P10). It also makes the message
+-- the cause of what the transaction enqueues from then on (P11).
+--
+-- outbox_apply_group repeats the usual case, so a new rule here must make its messages unusual there.
+--
+-- Execute: handler
+CREATE OR REPLACE FUNCTION outbox_apply(idempotency_key text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+SET lock_timeout = '500ms' AS $$
+DECLARE
+    key CONSTANT text COLLATE "C" := idempotency_key;
+    own_source CONSTANT text COLLATE "C" :=
+        coalesce((SELECT i.source FROM outbox_identity AS i), outbox_apply_lost_source(key));
+    suffix CONSTANT text COLLATE "C" := substr(key, length(own_source) + 2);
+    wanted bigint;
+    key_revision integer;
+    moved_to bigint;
+    aggregate text COLLATE "C";
+    lock_key bigint;
+    last_applied bigint;
+    is_next boolean;
+    predecessor bigint;
+    message record;
+    first_identity jsonb;
+    applied record;
+    is_earlier_statement boolean;
+    callers text;
+    -- An assignment costs less than PERFORM.
+    setting text;
+    required_types text[];
+BEGIN
+    -- A pattern with counted repetitions would take a tenth of this function's time.
+    IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]+(?:-r[0-9]+)?$'
+        AND length(split_part(suffix, '-r', 1)) <= 18 AND length(split_part(suffix, '-r', 2)) <= 9) IS NOT TRUE
+    THEN
+        PERFORM outbox_apply_reject_key(key, own_source);
+    END IF;
+    wanted := split_part(suffix, '-r', 1);
+    key_revision := '0' || split_part(suffix, '-r', 2);
+
+    SELECT o.aggregate_id,
+           (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = o.aggregate_id)
+    INTO aggregate, last_applied FROM outbox AS o WHERE o.id = wanted;
+    IF NOT FOUND THEN
+        moved_to := outbox_apply_moved(wanted, key_revision);
+        IF moved_to IS NOT NULL THEN
+            -- The kept key stands for the first revision under the new id.
+            wanted := moved_to;
+            key_revision := 0;
+            SELECT o.aggregate_id,
+                   (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = o.aggregate_id)
+            INTO aggregate, last_applied FROM outbox AS o WHERE o.id = wanted;
+        END IF;
+    END IF;
+    lock_key := outbox_apply_lock(aggregate);
+    IF NOT pg_try_advisory_xact_lock(lock_key) THEN
+        PERFORM outbox_apply_wait(wanted, lock_key);
+    END IF;
+    -- If another handler has committed since a REPEATABLE READ snapshot, this is a serialization
+    -- failure.
+    INSERT INTO outbox_applied_last AS l (aggregate_id, message_id)
+    SELECT aggregate, wanted WHERE aggregate IS NOT NULL
+    ON CONFLICT (aggregate_id) DO UPDATE SET message_id = excluded.message_id
+    WHERE l.message_id < excluded.message_id;
+    is_next := FOUND;
+
+    SELECT o.aggregate_id, o.aggregate_type, o.skip_reason, o.headers ->> 'outbox-cause' AS cause_header,
+           o.headers ->> 'outbox:source' AS source, o.headers ->> 'outbox:id' AS producer_id,
+           CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version,
+           CASE WHEN o.key_id IS NULL THEN o.revision ELSE 0 END AS revision, o.reapplications,
+           EXISTS (SELECT FROM outbox_call AS c WHERE c.message_id = wanted) AS has_call
+    INTO message FROM outbox AS o WHERE o.id = wanted;
+    IF NOT FOUND THEN
+        PERFORM outbox_apply_reject(wanted, 'is unknown or was purged: roll back, and check that the '
+            'handler uses the database of the inbox');
+    ELSIF message.skip_reason IS NOT NULL THEN
+        PERFORM outbox_apply_reject(wanted, 'was skipped by an operator: roll back');
+    ELSIF message.revision <> key_revision THEN
+        PERFORM outbox_apply_reject(wanted, 'was retried or replaced by an operator, so this request is '
+            'stale: roll back');
+    END IF;
+
+    -- Only a received message has a source. Any other is in an outbox.
+    IF message.source IS NULL THEN
+        required_types := outbox_required_types();
+        IF message.aggregate_type = ANY (required_types) THEN
+            message.source := own_source;
+            message.producer_id := wanted;
+            first_identity := outbox_own_identity(wanted, message.cause_header);
+            is_next := is_next OR outbox_apply_admits_late(wanted);
+        END IF;
+    ELSE
+        SELECT jsonb_build_array(c.sender, c.key, c.place) INTO first_identity
+        FROM outbox_received_cause AS c WHERE c.message_id = wanted AND c.original_id IS NULL;
+    END IF;
+
+    -- In the usual case, the message is later than all that its aggregate has applied.
+    IF is_next THEN
+        -- In an outbox, a predecessor that goes elsewhere has no record.
+        SELECT p.id INTO predecessor FROM outbox AS p
+        WHERE (p.aggregate_id, p.id) > (message.aggregate_id, coalesce(last_applied, 0))
+          AND (p.aggregate_id, p.id) < (message.aggregate_id, wanted)
+          AND p.status IN ('pending', 'processing', 'dead')
+          AND (required_types <> '{}' AND p.aggregate_type <> ALL (required_types)) IS NOT TRUE
+        ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1;
+        IF FOUND THEN
+            -- A request with a kept key may be from before the move, and must not pass the late message.
+            IF required_types <> '{}' OR moved_to IS NOT NULL OR outbox_requires_apply() THEN
+                PERFORM outbox_apply_check_predecessor(wanted, predecessor);
+            END IF;
+        END IF;
+        IF message.has_call THEN
+            PERFORM outbox_apply_call(wanted, message.lease_version);
+        END IF;
+        INSERT INTO outbox_applied (message_id, revision, aggregate_id, lease_version, transaction_id)
+        VALUES (wanted, key_revision, message.aggregate_id, message.lease_version,
+                pg_current_xact_id());
+        -- The dispatcher trusts the response, so a crash must not undo the commit.
+        IF current_setting('synchronous_commit') = 'off' THEN
+            PERFORM set_config('synchronous_commit', 'on', true);
+        END IF;
+        setting := set_config('outbox.cause', outbox_apply_cause(
+            message.source, message.producer_id, first_identity, message.reapplications), true);
+        RETURN true;
+    END IF;
+
+    SELECT a.revision, a.transaction_id, a.applied_at INTO applied
+    FROM outbox_applied AS a WHERE a.message_id = wanted;
+    IF applied.transaction_id = pg_current_xact_id_if_assigned() THEN
+        -- A statement calls this once for each row, and again after it has waited for a row. Only
+        -- this function has that statement's snapshot, so the next line cannot move into another.
+        is_earlier_statement := outbox_statement_sees_record(wanted);
+        GET DIAGNOSTICS callers = PG_CONTEXT;
+        IF is_earlier_statement AND applied.applied_at >= statement_timestamp()
+            AND strpos(callers, E'\n') > 0
+        THEN
+            PERFORM outbox_apply_check_wrapper(wanted, callers);
+        END IF;
+        RETURN NOT is_earlier_statement;
+    END IF;
+    RETURN outbox_apply_duplicate(wanted, applied.revision, ARRAY(
+        SELECT a.action FROM outbox_audit AS a
+        WHERE message.revision > 0 AND a.kind = 'message' AND a.name = wanted::text AND a.action IN ('retry', 'replace')
+        -- Plain `a.id` could select a scan of the primary key.
+        ORDER BY a.id + 0));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_apply IS
+    'Call it first in the transaction of a handler. True: apply the message. False: applied before';
+
+-- This function does the usual case of outbox_apply for several messages, whose functions then share the transaction.
+-- It records an aggregate's messages only if all of them are usual, and leaves every other rule to outbox_apply.
+--
+-- Each result has an element for each id. `causes` has the value for the setting outbox.cause (P11), or NULL if the
+-- message is not recorded. `applied_before` is for outbox_apply_take_back.
+--
+-- The records precede their functions, so a COMMIT from one of those would lose the later messages (P10). A cursor
+-- WITH HOLD prevents that: PostgreSQL runs its query at the commit, and this one fails. The caller closes the cursor
+-- after its last function, which needs no privilege. A deferred trigger would need a row to be written.
+--
+-- Execute: handler
+CREATE OR REPLACE FUNCTION outbox_apply_group(
+    own_source text, ids bigint[], aggregate_ids text[], OUT causes text[], OUT applied_before bigint[])
+LANGUAGE plpgsql SECURITY DEFINER
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    is_own CONSTANT boolean := own_source = (SELECT i.source FROM outbox_identity AS i);
+    required_types CONSTANT text[] := outbox_required_types();
+    own_timeout CONSTANT interval := nullif(current_setting('lock_timeout'), '0');
+    lock_timeout CONSTANT interval := least('50ms', own_timeout, current_setting('deadlock_timeout')::interval / 4);
+    locked text[];
+    -- An assignment costs less than PERFORM.
+    setting text;
+BEGIN
+    -- A group holds many locks, so it gives way before another transaction can become a deadlock's victim.
+    setting := set_config('lock_timeout', ceil(extract(epoch FROM lock_timeout) * 1000)::text, true);
+    setting := set_config('outbox.group', 'on', true);
+    -- The dispatcher trusts the response, so a crash must not undo the commit.
+    IF current_setting('synchronous_commit') = 'off' THEN
+        setting := set_config('synchronous_commit', 'on', true);
+    END IF;
+
+    EXECUTE format(
+        'DECLARE outbox_group NO SCROLL CURSOR WITH HOLD FOR SELECT outbox_apply_reject(%s, %L)', ids[1],
+        'has begun this shared transaction, which no function may end: remove the COMMIT');
+
+    -- The locks come first, so that the next statement sees what their last holders have committed.
+    locked := ARRAY(
+        SELECT a.id FROM (SELECT DISTINCT unnest(aggregate_ids) COLLATE "C") AS a (id)
+        WHERE pg_try_advisory_xact_lock(outbox_apply_lock(a.id)));
+
+    WITH member AS MATERIALIZED (
+        SELECT m.place, m.id, m.aggregate_id COLLATE "C" AS aggregate_id, o.lease_version, o.source, o.producer_id,
+               o.first_identity, o.reapplications
+        FROM unnest(ids, aggregate_ids) WITH ORDINALITY AS m (id, aggregate_id, place)
+        -- LIMIT keeps the conditions out of the lookup, which then uses the primary key.
+        LEFT JOIN LATERAL (
+            SELECT CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version, o.reapplications,
+                   coalesce(o.headers ->> 'outbox:source', own_source) AS source,
+                   CASE WHEN o.headers ->> 'outbox:source' IS NULL THEN o.id::text
+                        ELSE o.headers ->> 'outbox:id' END AS producer_id,
+                   CASE WHEN o.headers ->> 'outbox:source' IS NULL
+                        THEN outbox_own_identity(o.id, o.headers ->> 'outbox-cause')
+                        ELSE (SELECT jsonb_build_array(c.sender, c.key, c.place) FROM outbox_received_cause AS c
+                              WHERE c.message_id = o.id AND c.original_id IS NULL) END AS first_identity,
+                   o.aggregate_id = m.aggregate_id COLLATE "C" AND o.skip_reason IS NULL AND o.revision = 0
+                       AND o.key_id IS NULL
+                       AND (o.headers ->> 'outbox:source' IS NOT NULL OR o.aggregate_type = ANY (required_types))
+                       AND (SELECT true FROM outbox_call AS c WHERE c.message_id = o.id) IS NULL AS is_usual
+            FROM outbox AS o WHERE o.id = m.id LIMIT 1
+        ) AS o ON o.is_usual
+    ), run AS MATERIALIZED (
+        SELECT m.aggregate_id, array_agg(m.id) AS ids, min(m.id) AS first_id, max(m.id) AS last_id,
+               (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = m.aggregate_id) AS before
+        FROM member AS m
+        GROUP BY m.aggregate_id
+        HAVING is_own AND count(m.source) = count(*) AND m.aggregate_id = ANY (locked)
+    ), advanced AS (
+        -- If another handler has committed since a REPEATABLE READ snapshot, this is a serialization failure.
+        INSERT INTO outbox_applied_last (aggregate_id, message_id)
+        SELECT r.aggregate_id, r.last_id FROM run AS r
+        WHERE coalesce(r.before, 0) < r.first_id AND (
+            SELECT p.id FROM outbox AS p
+            WHERE (p.aggregate_id, p.id) > (r.aggregate_id, coalesce(r.before, 0))
+              AND (p.aggregate_id, p.id) < (r.aggregate_id, r.last_id)
+              AND p.status IN ('pending', 'processing', 'dead') AND p.id <> ALL (r.ids)
+            ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) IS NULL
+        ON CONFLICT (aggregate_id) DO UPDATE SET message_id = excluded.message_id
+        RETURNING aggregate_id
+    ), admitted AS MATERIALIZED (
+        SELECT m.*, r.before, m.aggregate_id IN (SELECT a.aggregate_id FROM advanced AS a) AS is_recorded
+        FROM member AS m LEFT JOIN run AS r USING (aggregate_id)
+    ), recorded AS (
+        INSERT INTO outbox_applied (message_id, revision, aggregate_id, lease_version, transaction_id)
+        SELECT a.id, 0, a.aggregate_id, a.lease_version, pg_current_xact_id()
+        FROM admitted AS a WHERE a.is_recorded ORDER BY a.place
+    )
+    SELECT array_agg(CASE WHEN a.is_recorded
+                          THEN outbox_apply_cause(a.source, a.producer_id, a.first_identity, a.reapplications) END
+                     ORDER BY a.place),
+           array_agg(a.before ORDER BY a.place)
+    INTO causes, applied_before FROM admitted AS a;
+
+    setting := set_config('outbox.cause', coalesce((array_remove(causes, NULL))[1], ''), true);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_apply_group IS
+    'Internal: records the usual ones of several messages, whose Rust functions share this transaction';
+
+-- A group that has run out of time deletes the records of the messages whose functions it has not called. Those are the
+-- last ones of their aggregates. `last_applied` has, for each id, the message that its aggregate has now applied last.
+--
+-- It changes only what this transaction has written.
+--
+-- Execute: handler
+CREATE OR REPLACE FUNCTION outbox_apply_take_back(ids bigint[], last_applied bigint[]) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    aggregate text COLLATE "C";
+BEGIN
+    FOR place IN 1 .. cardinality(ids) LOOP
+        DELETE FROM outbox_applied AS a WHERE a.message_id = ids[place] AND a.transaction_id = pg_current_xact_id()
+        RETURNING a.aggregate_id INTO aggregate;
+        IF NOT FOUND THEN
+            PERFORM outbox_apply_reject(ids[place], 'has no record of this transaction: roll back');
+        END IF;
+
+        IF last_applied[place] IS NULL THEN
+            DELETE FROM outbox_applied_last AS l WHERE l.aggregate_id = aggregate;
+        ELSE
+            UPDATE outbox_applied_last AS l SET message_id = last_applied[place]
+            WHERE l.aggregate_id = aggregate AND l.message_id > last_applied[place];
+        END IF;
+    END LOOP;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_apply_take_back IS
+    'Internal: undoes outbox_apply_group for the messages whose functions were not called';
 
 -- Up to schema 52, an inbox took the attribute outbox-link for a header, so such a record's digest includes it.
 -- The link can differ between two copies. The first one's is known for as long as its message is retained.
@@ -21332,6 +21616,33 @@ $$;
 
 COMMENT ON FUNCTION outbox_record_routes IS
     'Internal: keeps the record of consumers in step with the routes that dispatchers lease';
+
+-- This function takes the order guard for a session that has set lock_timeout, and names the
+-- aggregate if the wait times out. Its block costs a subtransaction, which other sessions avoid.
+--
+-- So does a group of outbox_apply_group, which would have too many. Nobody sees its error, since the event is tried
+-- again alone.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_guard_in_time(aggregate_id text) RETURNS void LANGUAGE plpgsql AS $$
+#variable_conflict use_column
+BEGIN
+    IF current_setting('outbox.group', true) = 'on' THEN
+        INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_guard_in_time.aggregate_id)
+        ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+        RETURN;
+    END IF;
+
+    BEGIN
+        INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_guard_in_time.aggregate_id)
+        ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+    EXCEPTION WHEN lock_not_available THEN
+        RAISE EXCEPTION 'another transaction has written a message for aggregate % and did not end within lock_timeout (%): repeat yours, and write messages last, right before the commit',
+            outbox_guard_in_time.aggregate_id, current_setting('lock_timeout')
+            USING ERRCODE = 'lock_not_available';
+    END;
+END
+$$;
 
 -- A consumer knows a message by the source that it was sent under, so it cannot have an earlier one under this name.
 -- The audit log says when the name was first stored. Dispatchers may have used it before that, through `--source`.
@@ -22265,6 +22576,24 @@ $$;
 COMMENT ON FUNCTION outbox_store IS
     'Internal: the one way into an inbox. It drops duplicates, and stores doubtful messages as gates';
 
+-- P11. `identity` is what a restore does not change. A message that has a cause may be a replay with a new id, so it is
+-- known by that cause. Two inboxes are two consumers, and `--apply-again` is a deliberate repeat.
+--
+-- PostgreSQL inlines this function.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_apply_cause(source text, producer_id text, first_identity jsonb, reapplications integer)
+RETURNS text LANGUAGE sql AS $$
+    SELECT jsonb_build_object(
+        'source', source, 'id', producer_id,
+        'identity', jsonb_build_array(
+            current_schema(), coalesce(first_identity, jsonb_build_array(source, producer_id)), reapplications),
+        'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text
+$$;
+
+COMMENT ON FUNCTION outbox_apply_cause IS
+    'Internal: the value of the setting outbox.cause while a message is applied';
+
 -- The owner of the tables owns each new function. A function that runs with its owner's privileges,
 -- or has a search_path, finds only the objects of this schema.
 DO $$
@@ -22272,12 +22601,13 @@ DECLARE
     schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     created CONSTANT name[] := '{
+        outbox_apply_cause, outbox_apply_group, outbox_apply_take_back,
         outbox_declare_handled_types, outbox_expected_since, outbox_leave_out,
         outbox_predecessor_sent, outbox_schedules_for_purge, outbox_source_since, outbox_take_over}';
     replaced CONSTANT name[] := '{
-        outbox_follow_links, outbox_had_link_digested, outbox_lacks_predecessor, outbox_place,
-        outbox_receive_parse, outbox_record_routes, outbox_repaired, outbox_replay_digest,
-        outbox_start_reading, outbox_store}';
+        outbox_apply, outbox_follow_links, outbox_guard_in_time, outbox_had_link_digested,
+        outbox_lacks_predecessor, outbox_place, outbox_receive_parse, outbox_record_routes,
+        outbox_repaired, outbox_replay_digest, outbox_start_reading, outbox_store}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP
@@ -22293,8 +22623,9 @@ BEGIN
 END
 $$;
 
-REVOKE ALL ON FUNCTION outbox_declare_handled_types, outbox_expected_since, outbox_leave_out,
-    outbox_predecessor_sent, outbox_take_over FROM PUBLIC;
+REVOKE ALL ON FUNCTION outbox_apply_cause, outbox_apply_group, outbox_apply_take_back,
+    outbox_declare_handled_types, outbox_expected_since, outbox_leave_out, outbox_predecessor_sent,
+    outbox_take_over FROM PUBLIC;
 
 GRANT EXECUTE ON FUNCTION outbox_schedules_for_purge, outbox_source_since TO PUBLIC;
 
@@ -22336,6 +22667,20 @@ BEGIN
         WHERE p.oid = 'outbox_receive'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
         EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_leave_out TO %s', grantee);
+    END LOOP;
+END
+$$;
+
+-- The role handler can have any prefix, so its privilege on outbox_apply identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_apply'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_apply_group, outbox_apply_take_back TO %s', grantee);
     END LOOP;
 END
 $$;

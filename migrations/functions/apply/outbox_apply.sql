@@ -1,6 +1,8 @@
 -- This function locks the message's aggregate and records the message (P10). It also makes the message
 -- the cause of what the transaction enqueues from then on (P11).
 --
+-- outbox_apply_group repeats the usual case, so a new rule here must make its messages unusual there.
+--
 -- Execute: handler
 CREATE OR REPLACE FUNCTION outbox_apply(idempotency_key text) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER
@@ -118,17 +120,8 @@ BEGIN
         IF current_setting('synchronous_commit') = 'off' THEN
             PERFORM set_config('synchronous_commit', 'on', true);
         END IF;
-        -- P11. `identity` is what a restore does not change. A message that has a cause may be
-        -- a replay with a new id, so it is known by that cause. Two inboxes are two consumers,
-        -- and `--apply-again` is a deliberate repeat.
-        setting := set_config('outbox.cause', jsonb_build_object(
-            'source', message.source, 'id', message.producer_id,
-            'identity', jsonb_build_array(
-                current_schema(),
-                coalesce(first_identity,
-                         jsonb_build_array(message.source, message.producer_id)),
-                message.reapplications),
-            'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
+        setting := set_config('outbox.cause', outbox_apply_cause(
+            message.source, message.producer_id, first_identity, message.reapplications), true);
         RETURN true;
     END IF;
 

@@ -5,7 +5,7 @@ use super::bottleneck::{BottleneckMeter, FailureRun};
 use super::breaker::Breaker;
 use super::limit::ConcurrencyLimit;
 use super::outages::Outages;
-use super::policy::{Concurrency, Policy, Prefetch, TypeSet};
+use super::policy::{Concurrency, Packing, Policy, Prefetch, TypeSet};
 use super::retries::Retries;
 use super::{DestinationState, LastSuccess, LockedState, lock};
 use crate::config::dispatcher::DispatcherConfig;
@@ -93,6 +93,8 @@ impl Destinations {
         let max_concurrency = match policy.concurrency {
             // Further requests would only queue for a connection, while their timeout runs.
             Concurrency::Fixed => configured.min(pool_size),
+            // The limit sees a wait only per message, and a group divides it among many.
+            Concurrency::Adaptive if policy.packing == Packing::SharedRuns => configured.min(pool_size),
             Concurrency::Adaptive => configured,
         };
 

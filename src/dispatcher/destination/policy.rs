@@ -52,11 +52,13 @@ pub(crate) enum Packing {
     Runs,
     /// Runs that the destination handles one message after another, and so only what takes a short time.
     TimedRuns,
+    /// The same for functions that share a transaction, and so gain from a full request.
+    SharedRuns,
 }
 
 impl Packing {
     pub(crate) const fn has_runs(self) -> bool {
-        matches!(self, Self::Runs | Self::TimedRuns)
+        matches!(self, Self::Runs | Self::TimedRuns | Self::SharedRuns)
     }
 }
 
@@ -158,7 +160,9 @@ impl Policy {
     }
 
     pub(crate) fn of(publisher: &impl Publisher, destination: &Destination) -> Self {
+        let shares_transactions = destination.route().is_clone_of(&handler::IN_PROCESS_SHARING);
         let mut policy = match (publisher.is_handler(destination), publisher.accepts_runs(destination)) {
+            (true, true) if shares_transactions => Self { packing: Packing::SharedRuns, ..Self::HANDLER },
             (true, true) => Self { packing: Packing::TimedRuns, ..Self::HANDLER },
             (true, false) => Self::HANDLER,
             // A request is a transaction, which costs a database more than its round trip suggests.
@@ -171,7 +175,7 @@ impl Policy {
         }
 
         // A function in this process reports a wait for its pool separately, so no queue explains its timeout.
-        policy.attribution.owns_timeouts = destination.route().is_clone_of(&handler::IN_PROCESS);
+        policy.attribution.owns_timeouts = shares_transactions || destination.route().is_clone_of(&handler::IN_PROCESS);
         policy
     }
 }

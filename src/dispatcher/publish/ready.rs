@@ -70,6 +70,7 @@ impl DestinationLanes {
             Packing::Single => RequestSize { messages: 1, lanes: 1 },
             Packing::Heads | Packing::Runs => RequestSize { messages: usize::MAX, lanes: usize::MAX },
             Packing::TimedRuns => RequestSize::timed(target.latency(now), self.lanes.len(), free_slots),
+            Packing::SharedRuns => RequestSize::shared(target.latency(now), self.lanes.len(), free_slots),
         };
         let limits = publisher.limits(&target.destination);
         let limits = Limits { entries: limits.entries.clamp(1, size.messages), ..limits };

@@ -134,7 +134,7 @@ impl Verdicts {
         let mut follows_failure = false;
         for message in tried {
             // Without one of these reasons, `Untried` is the publisher's mistake, which `settle` reports.
-            let may_be_untried = terms.has_runs || follows_failure || message.outcome == Outcome::Withheld;
+            let may_be_untried = terms.has_runs || follows_failure || message.outcome != Outcome::Untried;
             follows_failure |= !message.is_published();
 
             if message.outcome.is_unsent() && may_be_untried {

@@ -31,10 +31,16 @@ impl CallConnection {
             return error.into_outcome(true);
         }
 
+        let is_connected = self.roll_back().await;
+        error.into_outcome(!is_connected)
+    }
+
+    /// Ends a transaction that was dropped. Returns whether the connection still responds.
+    pub(super) async fn roll_back(&mut self) -> bool {
         // The ping also sends the rollback.
         let is_connected = self.connection.ping().await.is_ok();
         self.is_reusable = is_connected && !self.connection.is_in_transaction();
-        error.into_outcome(!is_connected)
+        is_connected
     }
 }
 

@@ -19,7 +19,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use sqlx::error::DatabaseError;
 
 use crate::database_error::describe;
-use crate::model::outcome::{INVALID_PAYLOAD, MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
+use crate::model::outcome::{INVALID_PAYLOAD, MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble, without_response};
 use crate::model::publish_error::Origin;
 
 type BoxedError = Box<dyn Error + Send + Sync>;
@@ -35,6 +35,9 @@ const KEY_EXPIRED: &str =
     "KeyExpired: the provider may have executed an earlier call, and forgotten its idempotency key";
 
 const READ_ONLY: &str = "25006";
+
+/// SQLSTATEs for a lock timeout, a deadlock and a serialization failure.
+const LOCK_CONFLICTS: [&str; 3] = ["55P03", "40P01", "40001"];
 
 /// SQLSTATEs for a read-only server, exhausted resources and a shutdown.
 const REFUSALS: [&str; 3] = [READ_ONLY, "53", "57P"];
@@ -214,6 +217,13 @@ impl HandlerError {
         Self { is_own_text, ..Self::new(TRANSACTION_ENDED, cause, Retry::Never) }
     }
 
+    /// A function has committed its group, and so the record of an event that may not have been applied.
+    pub(super) fn group_committed() -> Self {
+        let cause = "a function of its shared transaction has sent CLOSE ALL and COMMIT, so this event has a record, but \
+                     may have no effect: check that, and retry it with --apply-again or skip it";
+        Self::new(TRANSACTION_ENDED, cause, Retry::Never).in_own_words()
+    }
+
     pub(super) fn timed_out() -> Self {
         Self::of_own_step(TIMED_OUT)("the call was cancelled, because it exceeded its timeout")
     }
@@ -224,6 +234,17 @@ impl HandlerError {
 
     pub(super) fn is_transaction_ended(&self) -> bool {
         self.summary == TRANSACTION_ENDED
+    }
+
+    /// Whether another transaction's lock or commit has caused it.
+    pub(super) fn is_lock_conflict(&self) -> bool {
+        let code = self.downcast_ref::<Box<dyn DatabaseError>>().and_then(|cause| cause.code());
+        code.is_some_and(|code| LOCK_CONFLICTS.contains(&&*code))
+    }
+
+    /// What a log may say of it.
+    pub(super) fn public_text(&self) -> String {
+        without_response(&self.stored_as(self.summary)).to_owned()
     }
 
     /// Whether the step with this summary has failed because its connection cannot write.

@@ -328,7 +328,7 @@ impl<F> Handler<F> {
 
         let (function, mut applied) = (with_result(&self.function, result), Vec::new());
         let messages = std::slice::from_ref(message);
-        let limits = TimeLimits { start_by: deadline, end_by: deadline };
+        let limits = TimeLimits { start_by: deadline, end_by: deadline, is_rerun: false };
         let applying = self.apply_on_one_connection(messages, &function, limits, connect, &mut applied);
 
         match timeout_at(deadline + OVERTIME, applying).await {

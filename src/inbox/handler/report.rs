@@ -24,6 +24,18 @@ impl fmt::Debug for ErrorHook {
     }
 }
 
+impl ErrorHook {
+    /// For a call that has only the rest of its request's time. Its timeout is no failure of the event.
+    pub(super) fn except_timeouts(&self) -> Self {
+        let hook = Arc::clone(&self.0);
+        Self(Arc::new(move |event, error| {
+            if !error.is_timed_out() {
+                hook(event, error);
+            }
+        }))
+    }
+}
+
 /// The span of one call. It has the highest level, so that a filter which shows an error also shows
 /// its event.
 pub(super) fn span(message: &Message, event: &Event) -> Span {

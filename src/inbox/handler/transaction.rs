@@ -52,7 +52,14 @@ pub(crate) struct Deadline<'a> {
 /// Calls functions by their qualified names, so that `search_path` stays the application's.
 pub(crate) struct Applier {
     apply: Arc<str>,
-    check: Arc<str>,
+    pub(super) check: Arc<str>,
+}
+
+/// Tells the transaction that has a message's record from any later one on its connection.
+#[derive(Clone, Copy)]
+pub(super) struct TransactionIdentity {
+    pub(super) id: i64,
+    pub(super) server: ServerStart,
 }
 
 /// A message whose function has returned, and whose transaction is still open.
@@ -83,30 +90,51 @@ impl Applier {
         deadline: Option<Deadline<'_>>,
     ) -> Result<Uncommitted, HandlerError> {
         let (transaction_id, server, is_new) = self.record(tx, idempotency_key).await?;
-
         if is_new {
-            let call = AssertUnwindSafe(async { function(event, tx).await }).catch_unwind();
-            let ended = match deadline {
-                None => Ok(call.await),
-                Some(Deadline { at, store }) => timeout_at(at, call).await.map_err(|_elapsed| store),
-            };
-            let returned = match ended {
-                Ok(ended) => ended.unwrap_or_else(|panic| Err(HandlerError::panicked(&*panic))),
-                Err(store) => {
-                    let has_ended = Box::pin(self.has_lost_transaction(tx, transaction_id, server, store)).await;
-                    let error = HandlerError::timed_out();
-                    return Err(if has_ended { HandlerError::transaction_ended(Some(error)) } else { error });
-                }
-            };
-
-            if let Err(error) = returned {
-                let has_ended = self.check(tx, transaction_id).await.is_err_and(|check| quotes(&check, ROLLED_BACK));
-                return Err(if has_ended { HandlerError::transaction_ended(Some(error)) } else { error });
-            }
+            self.call(tx, TransactionIdentity { id: transaction_id, server }, event, function, deadline).await?;
         }
 
         // The record of a duplicate may be that of a request which then failed.
         Ok(Uncommitted { transaction_id, outcome: if is_new { Outcome::Applied } else { Outcome::published() } })
+    }
+
+    /// Calls the function of a recorded message. If that fails, it also finds out whether the transaction has ended.
+    pub(super) async fn call(
+        &self,
+        tx: &mut PgTransaction<'_>,
+        identity: TransactionIdentity,
+        event: Event,
+        function: &TransactionFn,
+        deadline: Option<Deadline<'_>>,
+    ) -> Result<(), HandlerError> {
+        let call = AssertUnwindSafe(async { function(event, tx).await }).catch_unwind();
+        let ended = match deadline {
+            None => Ok(call.await),
+            Some(Deadline { at, store }) => timeout_at(at, call).await.map_err(|_elapsed| store),
+        };
+
+        let (error, has_ended) = match ended {
+            Ok(returned) => {
+                let Err(error) = returned.unwrap_or_else(|panic| Err(HandlerError::panicked(&*panic))) else {
+                    return Ok(());
+                };
+                (error, self.check(tx, identity.id).await.is_err_and(|check| says_rolled_back(&check)))
+            }
+            Err(store) => (HandlerError::timed_out(), Box::pin(self.has_lost_transaction(tx, identity, store)).await),
+        };
+        Err(if has_ended { HandlerError::transaction_ended(Some(error)) } else { error })
+    }
+
+    /// Whether the connection has left this transaction without its commit.
+    pub(super) async fn was_rolled_back(&self, connection: &mut PgConnection, transaction_id: i64) -> bool {
+        for _ in 0..CHECK_TRIES {
+            match self.check(connection, transaction_id).await {
+                Ok(()) => return false,
+                Err(check) if says_rolled_back(&check) => return true,
+                Err(_) => {}
+            }
+        }
+        false
     }
 
     /// Whether a function that was cancelled had lost its transaction before.
@@ -117,8 +145,7 @@ impl Applier {
     async fn has_lost_transaction(
         &self,
         connection: &mut PgConnection,
-        transaction_id: i64,
-        server: ServerStart,
+        TransactionIdentity { id: transaction_id, server }: TransactionIdentity,
         store: &Store,
     ) -> bool {
         let status = sqlx::query_file_scalar!("src/inbox/handler/sql/transaction_status.sql", transaction_id, server);
@@ -128,15 +155,7 @@ impl Applier {
             return false;
         }
 
-        let checking = async {
-            for _ in 0..CHECK_TRIES {
-                if self.check(connection, transaction_id).await.is_err_and(|check| quotes(&check, ROLLED_BACK)) {
-                    return true;
-                }
-            }
-            false
-        };
-        let has_ended = timeout(CHECK_TIMEOUT, checking).await;
+        let has_ended = timeout(CHECK_TIMEOUT, self.was_rolled_back(connection, transaction_id)).await;
         // An aborted transaction runs no statement, so one that is still running is outside of it. If neither
         // connection responds, sqlx still knows whether it has sent a ROLLBACK.
         has_ended.unwrap_or(is_aborted == Some(true) || !connection.is_in_transaction())
@@ -203,20 +222,30 @@ pub(crate) fn ensure_ended(connection: &PgConnection) -> Result<(), HandlerError
 }
 
 /// The statement of a file. It runs on the application's connection, whose log would quote the header.
-fn without_header(file: &str) -> String {
+pub(super) fn without_header(file: &str) -> String {
     file.lines().skip_while(|line| line.starts_with("--")).collect::<Vec<_>>().join("\n")
 }
 
-fn not_committed(error: sqlx::Error) -> HandlerError {
+pub(super) fn not_committed(error: sqlx::Error) -> HandlerError {
     match error.as_database_error() {
         Some(cause) if cause.code().as_deref() == Some(IN_FAILED_TRANSACTION) => {
             HandlerError::of("the function ignored an SQL error: return it, or use a savepoint")(error)
         }
-        _ if quotes(&error, ROLLED_BACK) => HandlerError::transaction_ended(None),
+        _ if says_rolled_back(&error) => HandlerError::transaction_ended(None),
         // The record is committed too, so the dispatcher's comparison makes this a gate.
-        _ if quotes(&error, COMMITTED) => HandlerError::of("the function ended the transaction")(COMMITTED),
+        _ if says_committed(&error) => HandlerError::of("the function ended the transaction")(COMMITTED),
         _ => HandlerError::of("COMMIT failed")(error),
     }
+}
+
+/// Whether `check.sql` has found the transaction committed.
+pub(super) fn says_committed(error: &sqlx::Error) -> bool {
+    quotes(error, COMMITTED)
+}
+
+/// Whether `check.sql` has found the transaction rolled back.
+pub(super) fn says_rolled_back(error: &sqlx::Error) -> bool {
+    quotes(error, ROLLED_BACK)
 }
 
 /// Whether this is the error of `check.sql` with that text.

@@ -21,4 +21,5 @@ GRANT EXECUTE ON FUNCTION outbox_admit, outbox_advance_positions, outbox_approve
     outbox_begin_restore, outbox_exclude, outbox_lacking, outbox_leave_out, outbox_read_watermark,
     outbox_receive, outbox_receive_event, outbox_receive_unhandled_event, outbox_start_reading,
     outbox_store, outbox_write_watermark TO outbox_receiver;
-GRANT EXECUTE ON FUNCTION outbox_apply TO outbox_handler;
+GRANT EXECUTE ON FUNCTION outbox_apply, outbox_apply_group, outbox_apply_take_back TO
+    outbox_handler;

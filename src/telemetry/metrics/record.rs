@@ -52,6 +52,37 @@ pub(crate) fn contradiction(kind: &'static str) {
     series!(counter, super::CONTRADICTIONS.name, "kind" => kind).increment(1);
 }
 
+/// Why the events of a group have not shared one transaction.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fallback {
+    /// A function has failed or panicked.
+    Error,
+    /// A function has met another transaction's lock.
+    Lock,
+    Timeout,
+    TransactionEnded,
+    /// The group's record or commit has failed.
+    Transaction,
+    /// Some events need a rule that only `outbox_apply` has.
+    Unusual,
+    /// The set gives way after a conflict.
+    Paused,
+}
+
+impl Fallback {
+    /// In the order of the variants.
+    pub(super) const LABELS: &[&str] =
+        &["error", "lock", "timeout", "transaction_ended", "transaction", "unusual", "paused"];
+}
+
+pub(crate) fn group_commits(events: usize) {
+    series!(histogram, super::GROUP_EVENTS.name).record(events as f64);
+}
+
+pub(crate) fn group_falls_back(reason: Fallback) {
+    series!(counter, super::GROUP_FALLBACKS.name, "reason" => Fallback::LABELS[reason as usize]).increment(1);
+}
+
 /// Which outbox this process serves. Alerts compare it with the name that it is scraped under.
 pub(crate) fn identified(source: String, database: String, schema: String, is_inbox: bool) {
     let kind = if is_inbox { "inbox" } else { "outbox" };

@@ -50,7 +50,7 @@ impl Span {
                     self.0.set_attribute(KeyValue::new("messaging.message.id", id.clone()));
                 }
             }
-            Outcome::Applied | Outcome::Defer { .. } | Outcome::Untried | Outcome::Withheld => {}
+            Outcome::Applied | Outcome::Defer { .. } | Outcome::Untried | Outcome::Withheld | Outcome::RolledBack => {}
             Outcome::Unavailable { trouble, error } => self.fail(trouble.as_str(), error),
             Outcome::Backoff { error }
             | Outcome::Permanent { error }
