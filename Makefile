@@ -173,7 +173,7 @@ chaos: ## Inject random faults, then verify [SECONDS=180 SEED=7 DESTINATION=topi
 		cargo test $(TEST_FEATURES) --test chaos -- --ignored --nocapture
 
 .PHONY: chaos-service
-chaos-service: up ## Inject faults into Rust services, through SQS and with `handle_own` [SECONDS=180 SEED=7]
+chaos-service: up ## Inject faults into Rust services, through SQS and with `handle_own` [SECONDS=180 SEED=7 SHARING=1]
 	@$(WITH_SERVICES) CHAOS_SECONDS=$(SECONDS) CHAOS_SEED=$(SEED) \
 		cargo test $(TEST_FEATURES) --test ledger -- --ignored --nocapture a_service_survives_chaos_both_ways
 
@@ -183,7 +183,7 @@ chaos-inbox: up ## Inject faults from the producers to a consumer's ledger [SECO
 		cargo test --all-features --test ledger -- --ignored --nocapture the_ledger_survives_chaos
 
 .PHONY: chaos-chain
-chaos-chain: up ## Let the second of three services lose commits [SECONDS=180 SEED=7 DESTINATION=inbox|kafka HANDLER=service]
+chaos-chain: up ## Let the second of three services lose commits [SECONDS=180 SEED=7 DESTINATION=inbox|kafka HANDLER=service SHARING=1]
 	@$(WITH_SERVICES) CHAOS_SECONDS=$(SECONDS) CHAOS_SEED=$(SEED) \
 		cargo test --all-features --test ledger -- --ignored --nocapture the_chain_survives_lost_commits
 
@@ -443,6 +443,8 @@ check-failover: ## Fail over each side of a direct route, with and without PgBou
 .PHONY: check-service
 check-service: ## Run the ledger's chaos, the lost commits and the failovers on Rust services
 	@$(MAKE) --no-print-directory chaos-service SECONDS=300 TEST_FEATURES=--all-features
+	@$(MAKE) --no-print-directory chaos-service SECONDS=300 TEST_FEATURES=--all-features SHARING=1
+	@$(MAKE) --no-print-directory chaos-chain HANDLER=service SECONDS=120 SHARING=1
 	@for route in queue inbox; do $(MAKE) --no-print-directory chaos-chain HANDLER=service DESTINATION=$$route SECONDS=120 || exit; done
 	@$(MAKE) --no-print-directory chaos-failover HANDLER=service SECONDS=120
 	@$(MAKE) --no-print-directory check-healing HANDLER=service

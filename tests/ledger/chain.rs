@@ -364,6 +364,7 @@ impl Chain {
             violations
                 .extend(service.gates().await.unwrap().into_iter().map(|(id, _, cause)| format!("{id}: {cause}")));
             violations.extend(service.run(&["verify"]).await.err());
+            violations.extend(replica::sharing_violation(service).await);
         }
         let fees = count(&self.books, "fees").await as usize;
         violations.extend((fees != 2 * produced.len()).then(|| format!("{fees} fees instead of two for each entry")));

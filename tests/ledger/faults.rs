@@ -17,6 +17,7 @@ use crate::losses::Loss;
 use crate::mistakes::Mistake;
 use crate::once::Dispatcher;
 use crate::provider::Call;
+use crate::replica;
 use crate::service::{self, Failure, Replica};
 use crate::system::System;
 use crate::tap::{Caught, Point, Tap};
@@ -185,10 +186,14 @@ const SERVICE_QUEUE_TRACKS: [Track; 3] = [
     (8_000, &[Fault::Loss(Loss::QueuePurged), Fault::Loss(Loss::SecondReader)]),
 ];
 
+/// If its functions share transactions, it also has this.
+const SHARING_TRACK: Track = (3_000, &[Fault::Careless(Mistake::InFunction(Failure::Commit))]);
+
 fn tracks(system: &System) -> Vec<Track> {
     if system.has_service() {
         let behind_queue: &[Track] = if system.stores_once { &[] } else { &SERVICE_QUEUE_TRACKS };
-        return [&SERVICE_TRACKS, behind_queue].concat();
+        let with_sharing: &[Track] = if replica::shares_transactions() { &[SHARING_TRACK] } else { &[] };
+        return [&SERVICE_TRACKS, behind_queue, with_sharing].concat();
     }
     let mut tracks = TRACKS.to_vec();
     if !system.links.is_empty() {

@@ -9,6 +9,7 @@
 //! With `HANDLER=service`, replicas of a Rust `Service` replace the program and the webhook.
 //! `make chaos-service` runs those through the queue and with `handle_own`, side by side. Their queue
 //! also loses messages, which an operator's repair brings back.
+//! With `SHARING=1`, their functions share transactions.
 
 mod application;
 mod chain;
@@ -86,8 +87,10 @@ impl Run {
             _ => (Handler::Webhook, with_webhook),
         };
         let destination = choice("DESTINATION", destinations);
-        let command =
-            format!("make {target} SECONDS={seconds} SEED={seed} HANDLER={handler_name} DESTINATION={destination}");
+        let sharing = if replica::shares_transactions() { " SHARING=1" } else { "" };
+        let command = format!(
+            "make {target} SECONDS={seconds} SEED={seed} HANDLER={handler_name} DESTINATION={destination}{sharing}"
+        );
         println!("{command}");
         Self { duration: Duration::from_secs(seconds), seed, handler, destination, command }
     }
@@ -150,7 +153,8 @@ async fn endure(run: &Run, system: &System) -> Vec<String> {
     violations.extend(checks::gates_on_arrival(gates.values().flatten().map(|(_, cause)| cause)));
     let at_handler = gates.iter().filter(|(id, _)| id.starts_with(system.inbox.schema)).flat_map(|(_, seen)| seen);
     // A service rolls back each mistake of a function, unless that has ended the transaction itself.
-    let needs_operator = |mistake| !system.has_service() || mistake == Mistake::InFunction(Failure::Rollback);
+    let needs_operator =
+        |mistake| !system.has_service() || matches!(mistake, Mistake::InFunction(Failure::Rollback | Failure::Commit));
     let is_excused = |entry| system.tap.mistake_with(entry).is_some_and(needs_operator);
     violations.extend(checks::false_gates(at_handler, is_excused));
     violations.extend((dead_letters > 0).then(|| format!("{dead_letters} messages in the dead-letter queue")));
@@ -170,6 +174,8 @@ async fn endure(run: &Run, system: &System) -> Vec<String> {
     }
     if system.has_service() {
         violations.extend(system.provider.violations(&produced, &system.tap));
+        violations.extend(service::total_violation(system).await);
+        violations.extend(replica::sharing_violation(&system.inbox).await);
     }
     if system.loses_messages() {
         violations.extend(system.losses.violations(&system.proxy.refused()));

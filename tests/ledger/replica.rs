@@ -4,8 +4,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use ordered_outbox::DispatcherConfig;
-use ordered_outbox::service::{EventType, HandlerError, Service};
-use sqlx::PgConnection;
+use ordered_outbox::service::{EventType, Functions, HandlerError, Service};
+use sqlx::{AssertSqlSafe, PgConnection};
 use tokio::time::{Instant, sleep};
 
 use crate::application::{self, API_SERVED};
@@ -36,6 +36,17 @@ pub(crate) async fn run(name: &str, describe: impl FnOnce(Service, Remote) -> Se
     match application::run(describe(service, tap), pool).await {}
 }
 
+/// Whether the run has `SHARING=1`. Its processes inherit that variable.
+pub(crate) fn shares_transactions() -> bool {
+    crate::choice("SHARING", &["0", "1"]) == "1"
+}
+
+/// An empty set of functions, which shares transactions if the run says so.
+pub(crate) fn functions(tap: Remote) -> Functions<Remote, HandlerError> {
+    let functions = Functions::new(tap);
+    if shares_transactions() { functions.share_transactions() } else { functions }
+}
+
 pub(crate) fn variable(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set"))
 }
@@ -61,7 +72,10 @@ fn apply_settings(config: &mut DispatcherConfig) {
 
 /// The start of every function. The tap may stall it here, with its transaction open.
 pub(crate) async fn begin(tap: &Remote, entry: Entry, tx: &mut PgConnection) -> Result<(), HandlerError> {
-    application::enter_tenant(tx, &format!("tenant-{}", entry.account)).await?;
+    // The pool's hooks do not run between the functions of a group.
+    if !shares_transactions() {
+        application::enter_tenant(tx, &format!("tenant-{}", entry.account)).await?;
+    }
     tap.pass(Point::Applying, entry).await;
     Ok(())
 }
@@ -91,4 +105,20 @@ pub(crate) async fn api_violations(replicas: &[&Process]) -> Vec<String> {
         waiting.retain(|(replica, before)| served(replica) == *before);
     }
     waiting.iter().map(|(replica, _)| format!("the API of {} serves no request", replica.name)).collect()
+}
+
+/// With sharing, the run must have had groups in this inbox.
+pub(crate) async fn sharing_violation(database: &Database) -> Option<String> {
+    if !shares_transactions() {
+        return None;
+    }
+
+    let select = format!(
+        "SELECT count(*), coalesce(sum(events), 0)::bigint
+         FROM (SELECT count(*) AS events FROM {}.outbox_applied GROUP BY transaction_id HAVING count(*) > 1) AS shared",
+        database.schema
+    );
+    let (groups, events): (i64, i64) = sqlx::query_as(AssertSqlSafe(select)).fetch_one(&database.pool).await.unwrap();
+    println!("{}: {events} events were applied in {groups} shared transactions", database.schema);
+    (groups == 0).then(|| format!("{}: no events have shared a transaction", database.schema))
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use ordered_outbox::service::{Event, HandlerError, Outbox, ReconcileSchedule};
 use serde::{Deserialize, Serialize};
 use sqlx::{Executor as _, PgConnection, PgTransaction};
-use test_support::WithFunction as _;
 use test_support::link::{Link, State};
 use test_support::server::Server;
 use tokio::time::{Instant, sleep};
@@ -24,6 +23,10 @@ use crate::tap::{Caught, Point, Remote};
 
 /// How the error of a message begins after [`HandlerError::permanent`].
 pub(crate) const REJECTED: &str = "the function rejected the message";
+
+/// With sharing, the accounts contend for eight rows.
+pub(crate) const TOTALS: &str = "CREATE TABLE totals AS SELECT generate_series(0, 7) AS id, 0::bigint AS cents";
+const ADD_TO_TOTAL: &str = "UPDATE totals SET cents = cents + $2 WHERE id = $1 % 8";
 
 const LAST_SWITCHOVER: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_mins(1);
@@ -45,15 +48,17 @@ async fn sender() {
 async fn consumer() {
     replica::run("billing", |service, tap| {
         let service = service.functions(Payments::functions(tap.clone()));
-        let service = service.on(BOOKED, async move |event: Event<Entry>, tx: &mut PgTransaction<'_>| {
-            book(&tap, event.payload, tx).await
-        });
+        let service = service.functions(replica::functions(tap).on(BOOKED, book_event));
         match std::env::var("LEDGER_QUEUE_URL") {
             Ok(queue) => service.inbox_schema("billing").receive_from(queue),
             Err(_) => service.outbox(Outbox::in_schema("billing")).handle_own("account"),
         }
     })
     .await;
+}
+
+async fn book_event(tap: &Remote, event: Event<Entry>, tx: &mut PgTransaction<'_>) -> Result<(), HandlerError> {
+    book(tap, event.payload, tx).await
 }
 
 pub(crate) async fn book(tap: &Remote, entry: Entry, tx: &mut PgConnection) -> Result<(), HandlerError> {
@@ -65,6 +70,9 @@ pub(crate) async fn book(tap: &Remote, entry: Entry, tx: &mut PgConnection) -> R
     // The row gets its position after a stall, so the ledger shows whatever overtook it.
     replica::begin(tap, entry, tx).await?;
     entry.insert(tx).await?;
+    if replica::shares_transactions() {
+        sqlx::query(ADD_TO_TOTAL).bind(entry.account).bind(entry.cents).execute(&mut *tx).await?;
+    }
 
     let Some(Mistake::InFunction(failure)) = mistake else { return Ok(()) };
     tap.pass(Point::Mistaken, entry).await;
@@ -81,6 +89,8 @@ pub(crate) enum Failure {
     IgnoredSqlError,
     /// The function succeeds outside of a transaction. That is a gate, which the operator retries.
     Rollback,
+    /// The function sends COMMIT, which is a gate too. In a group, that COMMIT fails.
+    Commit,
 }
 
 impl Failure {
@@ -91,6 +101,7 @@ impl Failure {
             // Unlike `panic!`, this writes nothing to the log, where it would count as a crash.
             Self::Panic => std::panic::resume_unwind(Box::new("injected panic")),
             Self::IgnoredSqlError => drop(tx.execute("SELECT 1 / 0").await),
+            Self::Commit => _ = tx.execute("COMMIT").await?,
             Self::Rollback => _ = tx.execute("ROLLBACK").await?,
         }
         Ok(())
@@ -229,4 +240,11 @@ pub(crate) async fn recovery_violations(system: &System) -> Vec<String> {
     let mut violations = replica::api_violations(&Vec::from_iter(&system.receivers)).await;
     violations.extend(idle.iter().map(|number| format!("replica {number} calls no function after a switchover")));
     violations
+}
+
+/// With sharing, the contended totals must add up to the ledger.
+pub(crate) async fn total_violation(system: &System) -> Option<String> {
+    let sums = "SELECT (SELECT sum(cents) FROM totals)::bigint, (SELECT sum(cents) FROM ledger)";
+    let (totals, ledger): (i64, i64) = sqlx::query_as(sums).fetch_one(&system.inbox.pool).await.unwrap();
+    (replica::shares_transactions() && totals != ledger).then(|| format!("the totals have {totals} cents of {ledger}"))
 }

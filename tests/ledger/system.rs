@@ -22,7 +22,7 @@ use crate::mistakes::BALANCE;
 use crate::process::{self, Process, entry_point};
 use crate::provider::Provider;
 use crate::proxy::Proxy;
-use crate::service::Address;
+use crate::service::{Address, TOTALS};
 use crate::tap::Tap;
 use crate::{Handler, once, producer, replica};
 
@@ -88,7 +88,7 @@ async fn start_databases(stores_once: bool) -> (Database, Database) {
         (outbox, Database::start("billing", &["migrate", "--inbox", "--require-apply"]).await)
     };
     sqlx::query(ACCOUNTS).execute(&outbox.pool).await.unwrap();
-    for statement in [BALANCE, "ALTER DATABASE postgres SET synchronous_commit = off"] {
+    for statement in [BALANCE, TOTALS, "ALTER DATABASE postgres SET synchronous_commit = off"] {
         sqlx::query(statement).execute(&inbox.pool).await.unwrap();
     }
     (outbox, inbox)

@@ -9,6 +9,7 @@ mod debts;
 mod dispatcher;
 mod effect;
 mod engine;
+mod groups;
 mod guard;
 mod healing;
 mod ids;

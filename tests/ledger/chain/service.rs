@@ -5,7 +5,6 @@
 
 use ordered_outbox::service::{Event, EventType, HandlerError, Outbox};
 use sqlx::PgTransaction;
-use test_support::WithFunction as _;
 
 use super::{TO_BILLING, TO_BOOKS, apply};
 use crate::entries::Entry;
@@ -29,8 +28,8 @@ async fn orders() {
 #[ignore = "a child process of the chaos run"]
 async fn billing() {
     replica::run("billing", |service, tap| {
-        let function = async move |event: Event<Entry>, tx: &mut PgTransaction<'_>| handle(&tap, event, tx).await;
-        let service = service.inbox_schema("billing").on(BOOKED, function.clone()).on(DUE, function);
+        let service =
+            service.inbox_schema("billing").functions(replica::functions(tap).on(BOOKED, handle).on(DUE, handle));
         let route = std::env::var("LEDGER_QUEUE_URL").unwrap_or_else(|_| TO_BOOKS.to_owned());
         service.handle_own("bill").route("account", route).database("books", variable("BOOKS_DATABASE_URL"))
     })
@@ -41,8 +40,8 @@ async fn billing() {
 #[ignore = "a child process of the chaos run"]
 async fn books() {
     replica::run("books", |service, tap| {
-        let function = async move |event: Event<Entry>, tx: &mut PgTransaction<'_>| handle(&tap, event, tx).await;
-        let service = service.inbox_schema("books").on(INVOICED, function.clone()).on(CHARGED, function);
+        let service =
+            service.inbox_schema("books").functions(replica::functions(tap).on(INVOICED, handle).on(CHARGED, handle));
         match std::env::var("LEDGER_QUEUE_URL") {
             Ok(queue) => service.receive_from(queue),
             Err(_) => service,
