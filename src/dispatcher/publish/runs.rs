@@ -21,6 +21,9 @@ const MIN_WORK: Duration = Duration::from_millis(10);
 /// The same where events share a transaction, whose fixed cost is larger.
 const MIN_SHARED_WORK: Duration = Duration::from_millis(100);
 
+/// The latency of a single event includes its commit. If that is slow, only a group shows how quick the functions are.
+const MIN_SHARED_MESSAGES: usize = 8;
+
 /// The maximum size of the next request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RequestSize {
@@ -38,8 +41,11 @@ impl RequestSize {
 
     /// For such a handler whose events share transactions. Only slow functions are spread over its slots.
     pub(super) fn shared(latency: Option<Duration>, waiting: usize, free_slots: usize) -> Self {
-        let timed = Self::timed(latency, waiting, free_slots);
-        Self { lanes: timed.lanes.max(messages_within(MIN_SHARED_WORK, latency)), ..timed }
+        let Self { messages, lanes } = Self::timed(latency, waiting, free_slots);
+        Self {
+            messages: messages.max(MIN_SHARED_MESSAGES),
+            lanes: lanes.max(messages_within(MIN_SHARED_WORK, latency)),
+        }
     }
 }
 
@@ -165,6 +171,11 @@ mod tests {
     fn lanes_that_share_a_transaction_are_spread_only_if_they_are_slow() {
         let lanes = |ms| RequestSize::shared(Some(Duration::from_millis(ms)), 20, 10).lanes;
         assert_eq!([lanes(70), lanes(2)], [2, 50]);
+    }
+
+    #[test]
+    fn a_slow_commit_does_not_prevent_groups() {
+        assert_eq!(RequestSize::shared(Some(Duration::from_millis(200)), 500, 1).messages, 8);
     }
 
     #[test]

@@ -48,7 +48,7 @@ struct SharingRequest<'a, F> {
     messages: &'a [Message],
     plan: Plan<'a>,
     limits: TimeLimits,
-    /// No function runs again after this.
+    /// No function runs again after this, and no group calls a further one.
     rerun_by: Instant,
     /// The event whose step is running.
     current: usize,
@@ -202,7 +202,6 @@ impl<'a, F> SharingRequest<'a, F> {
         limits: TimeLimits,
     ) -> Result<(), Setback> {
         let (handler, messages) = (self.handler, self.messages);
-        let start_by = limits.start_by.min(Instant::now() + MAX_GROUP_TIME);
         let deadline = Some(Deadline { at: limits.end_by, store: &handler.store });
 
         let begun = connection.begin().await.map_err(HandlerError::of_own_step("BEGIN failed"));
@@ -216,6 +215,8 @@ impl<'a, F> SharingRequest<'a, F> {
             self.plan.separate(places.iter().filter(|place| !members.contains(place)));
         }
 
+        // Its time begins here, or a wait for the pool would leave a busy service only single events.
+        let start_by = self.rerun_by.min(Instant::now() + MAX_GROUP_TIME);
         let mut called = 0;
         while called < members.len() && (called == 0 || Instant::now() < start_by) {
             let (place, message) = (members[called], &messages[members[called]]);
