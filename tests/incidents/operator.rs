@@ -62,7 +62,11 @@ pub(crate) async fn reconcile(producer: &Producer, consumer: &Service, options: 
 
 /// Runs `reconcile --repair`, which must exit with this code. Returns its result.
 pub(crate) async fn repair(producer: &Producer, inbox: &Service, code: i32) -> String {
-    let words = format!("reconcile --consumer-schema {} --repair --reason incident --yes", inbox.schema);
+    repair_with(producer, inbox, "--yes", code).await
+}
+
+pub(crate) async fn repair_with(producer: &Producer, inbox: &Service, options: &str, code: i32) -> String {
+    let words = format!("reconcile --consumer-schema {} --repair --reason incident {options}", inbox.schema);
     let output = run(producer.service.command(&words).env("CONSUMER_DATABASE_URL", inbox.database.url())).await;
     assert_eq!(output.status.code(), Some(code), "{output:?}");
     String::from_utf8(output.stdout).unwrap()

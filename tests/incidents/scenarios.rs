@@ -8,7 +8,9 @@ use tokio::sync::Semaphore;
 
 use crate::checks::{Expected, absent, assert_repaired, awaited, overtake, wait_for};
 use crate::consumer::{Inbox, original_id, poll};
-use crate::operator::{Listing, Report, listing, reconcile, repair, resend_missing, resolve_entries, resolve_late};
+use crate::operator::{
+    Listing, Report, listing, reconcile, repair, repair_with, resend_missing, resolve_entries, resolve_late,
+};
 use crate::producer::{BUSY, Producer, QUIET, Sent};
 use crate::service::{Service, run, succeed, wait_until};
 
@@ -143,7 +145,7 @@ async fn a_repair_ahead_of_the_queue_keeps_the_order() {
     purge(&queue).await;
     producer.book().await;
 
-    repair(&producer, &inbox.service, 0).await;
+    repair_with(&producer, &inbox.service, "--yes --without-receivers", 0).await;
     let _receiver = inbox.receive(&queue);
     assert_repaired(&mut producer, &inbox.service, Expected::default()).await;
 }
