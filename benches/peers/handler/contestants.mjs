@@ -19,6 +19,7 @@ import { cpuTime } from '../sizing/server.mjs'
  * @typedef {object} Rig
  * @property {string} url A database with only the ledger.
  * @property {string[]} command Starts the worker of a language.
+ * @property {string} [work] What our Rust function does beside its INSERT.
  * @property {(cleanup: () => unknown) => void} defer
  */
 /**
@@ -55,8 +56,8 @@ const aggregateId = (/** @type {Event} */ event) => md5(String(event.aggregate))
  * @param {string} name
  * @param {Record<string, string>} [variables]
  */
-async function startWorker({ url, command: [path, ...args], defer }, name, variables) {
-  const env = { DATABASE_URL: url, ...variables }
+async function startWorker({ url, command: [path, ...args], work, defer }, name, variables) {
+  const env = { DATABASE_URL: url, WORK: work, ...variables }
   const child = spawn(path, [...args, name], { env, stdio: ['pipe', 'pipe', 'inherit'] })
   for (const source of [child, child.stdin]) source.on('error', (error) => failure.abort(error))
   let isEnding = false
@@ -98,9 +99,11 @@ export async function floor(rig) {
 function ourProducer(way) {
   const enqueue = `SELECT ${SCHEMAS[way][0]}.outbox_enqueue('order', id, 'OrderChanged', payload)
     FROM unnest($1::text[], $2::jsonb[]) AS event (id, payload)`
+  const unfinished = (/** @type {string} */ schema) =>
+    `SELECT FROM ${schema}.outbox WHERE status IN ('pending', 'processing')`
   return {
     write: inTransaction((client, events) => client.query(enqueue, [events.map(aggregateId), events])),
-    unfinished: SCHEMAS[way].map((schema) => `SELECT FROM ${schema}.outbox WHERE status <> 'done'`).join(' UNION ALL '),
+    unfinished: SCHEMAS[way].map(unfinished).join(' UNION ALL '),
   }
 }
 
@@ -120,12 +123,16 @@ async function startAroundQueue(rig, name, variables) {
 /**
  * The Rust worker migrates, dispatches and handles. Through SQS, a second one sends.
  * @param {Way} way
+ * @param {string} [option] `batching` for `batching(true)`, or `sharing` for `share_transactions()`.
  * @returns {Contestant}
  */
-export const ourService = (way) => async (rig) => ({
-  ...(way === 'sqs' ? await startAroundQueue(rig, way) : { worker: await startWorker(rig, way) }),
-  ...ourProducer(way),
-})
+export const ourService = (way, option = '') => async (rig) => {
+  const variables = { OPTION: option }
+  return {
+    ...(way === 'sqs' ? await startAroundQueue(rig, way, variables) : { worker: await startWorker(rig, way, variables) }),
+    ...ourProducer(way),
+  }
+}
 
 /**
  * Plain claim loops, SQS, and receive loops with a table of seen ids.
@@ -146,16 +153,6 @@ export const byHand = (setting) => async (rig) => {
     afterRound: async () => dispatchers[0].child.kill('SIGSTOP'),
   }
 }
-
-/**
- * The same with `batching(true)`, so that its calls share a connection.
- * @param {Way} way
- * @returns {Contestant}
- */
-export const ourBatchingService = (way) => async (rig) => ({
-  worker: await startWorker(rig, way, { BATCHING: '1' }),
-  ...ourProducer(way),
-})
 
 /**
  * The program dispatches, and calls a worker with one of the packages.

@@ -5,17 +5,7 @@ import { resolve } from 'node:path'
 import { finish, knownMiss, percentile, record } from '../inbox/report.mjs'
 import { failure } from '../sizing/program.mjs'
 import { Server, postgresBin } from '../sizing/server.mjs'
-import {
-  WORKERS,
-  byHand,
-  floor,
-  graphile,
-  ourBatchingService,
-  ourPackage,
-  ourService,
-  pgBoss,
-  river,
-} from './contestants.mjs'
+import { WORKERS, byHand, floor, graphile, ourPackage, ourService, pgBoss, river } from './contestants.mjs'
 import { enter } from './round.mjs'
 
 /** @import { Contestant, Way } from './contestants.mjs' */
@@ -34,8 +24,9 @@ const BASELINE = process.env.BASELINE_PROGRAM
 /** An older build of the Rust worker to compare with. */
 const BASELINE_WORKER = process.env.BASELINE_WORKER
 const BODY_BYTES = 400
+const CHOSEN_BODY_BYTES = words(process.env.BODIES)?.map(Number)
 /** The sizes of the bodies on the way through SQS. */
-const SQS_BODY_BYTES = words(process.env.BODIES)?.map(Number) ?? (QUICK ? [BODY_BYTES] : [BODY_BYTES, 10_000])
+const SQS_BODY_BYTES = CHOSEN_BODY_BYTES ?? (QUICK ? [BODY_BYTES] : [BODY_BYTES, 10_000])
 
 /**
  * A ratio fails only when it is worse than both its target and its recorded result with the margin.
@@ -47,6 +38,13 @@ const LIMITS = {
   'sqs-backlog, 400 bytes, sqs: rate / by-hand': { target: 0.55, recorded: 0.53 },
   'sqs-live, 400 bytes, sqs: median latency / by-hand': { target: 1.2, recorded: 1.46 },
   'sqs-live, 400 bytes, sqs: CPU of PostgreSQL / by-hand': { target: 2.9 },
+  'backlog, rust, stored-once with sharing: rate / graphile': { target: 2, recorded: 1.5 },
+  'hot, rust, stored-once with sharing: rate / stored-once': { target: 5, recorded: 4.1 },
+  'sqs-backlog, 400 bytes, sqs with sharing: rate / by-hand': { target: 1.3, recorded: 0.71 },
+  'sqs-hot, 400 bytes, sqs with sharing: rate / by-hand': { target: 3, recorded: 1.8 },
+  'contended, rust, stored-once with sharing: rate / stored-once': { target: 1 },
+  'failing, rust, stored-once with sharing: rate / stored-once': { target: 1 },
+  'sqs-live, 400 bytes, sqs with sharing: median latency / sqs': { target: 1.05 },
   'backlog, rust, stored-once: rate / pg-boss': { target: 1, recorded: 0.9 },
   'hot, rust, stored-once: rate / pg-boss': { target: 4 },
   'live, rust, stored-once: CPU in all / pg-boss': { target: 0.65 },
@@ -81,12 +79,13 @@ const METRICS = {
  * @property {(entry: Entry) => Promise<Figures>} round
  * @property {Metric[]} compared The first one decides which setting of a peer is its best.
  * @property {boolean} [isThroughSqs]
+ * @property {string} [work] What the function does beside its INSERT. Only our Rust contenders run such a part.
  */
 /** @type {Record<string, Part>} */
 const PARTS = {
   'sqs-hot': {
     warmUp: (entry) => entry.backlog(20, 50),
-    round: (entry) => entry.backlog(20, 100),
+    round: (entry) => entry.backlog(20, 250),
     compared: ['rate', 'cpu'],
     isThroughSqs: true,
   },
@@ -98,7 +97,7 @@ const PARTS = {
   },
   'sqs-backlog': {
     warmUp: (entry) => entry.backlog(1000, 2),
-    round: (entry) => entry.backlog(3000, 2),
+    round: (entry) => entry.backlog(5000, 2),
     compared: ['rate', 'cpu', 'postgres'],
     isThroughSqs: true,
   },
@@ -117,12 +116,12 @@ const PARTS = {
   },
   backlog: {
     warmUp: (entry) => entry.backlog(1000, 2),
-    round: (entry) => entry.backlog(2000, 2),
+    round: (entry) => entry.backlog(5000, 2),
     compared: ['rate', 'cpu'],
   },
   hot: {
     warmUp: (entry) => entry.backlog(1, 500),
-    round: (entry) => entry.backlog(1, 1500),
+    round: (entry) => entry.backlog(1, 3000),
     compared: ['rate', 'cpu'],
   },
   live: {
@@ -130,6 +129,29 @@ const PARTS = {
     round: (entry) => entry.live(RATE, QUICK ? 3 : 5),
     compared: ['cpu', 'median', 'p99'],
   },
+  ...Object.fromEntries(['contended', 'enqueuing', 'failing'].map((work) => [work, wideBacklogWith(work)])),
+}
+
+/**
+ * Each aggregate has one event, so that a rejected one blocks no other.
+ * @param {string} work
+ * @returns {Part}
+ */
+function wideBacklogWith(work) {
+  return {
+    warmUp: (entry) => entry.backlog(2000, 1),
+    round: (entry) => entry.backlog(8000, 1),
+    compared: ['rate', 'cpu'],
+    work,
+  }
+}
+
+const BY_HAND_SETTINGS = {
+  'sqs-hot': 'claimers=1&poll=2&receivers=20',
+  'sqs-one': 'claimers=1&poll=2&receivers=2',
+  'sqs-backlog': 'claimers=4&poll=10&receivers=60',
+  'sqs-deep': 'claimers=4&poll=10&receivers=60',
+  'sqs-live': 'claimers=2&poll=2&receivers=20',
 }
 
 /**
@@ -141,13 +163,12 @@ const PARTS = {
 const PEERS = {
   'by-hand': {
     contestant: byHand,
-    settings: {
-      'sqs-hot': 'claimers=1&poll=2&receivers=20',
-      'sqs-one': 'claimers=1&poll=2&receivers=2',
-      'sqs-backlog': 'claimers=4&poll=10&receivers=60',
-      'sqs-deep': 'claimers=4&poll=10&receivers=60',
-      'sqs-live': 'claimers=2&poll=2&receivers=20',
-    },
+    settings: BY_HAND_SETTINGS,
+  },
+  // It books the messages of each response in one transaction.
+  'batched-by-hand': {
+    contestant: (setting) => byHand(`${setting}&together=1`),
+    settings: BY_HAND_SETTINGS,
   },
   'pg-boss': {
     contestant: pgBoss,
@@ -173,7 +194,9 @@ const PEERS = {
 const WAYS_WITHOUT_QUEUE = ['inbox', 'stored-once']
 /** @type {Way[]} */
 const WAYS = ['sqs', ...WAYS_WITHOUT_QUEUE]
-const CONTENDERS = [...WAYS, ...Object.keys(PEERS), 'batching', 'floor']
+const CONTENDERS = [...WAYS, ...Object.keys(PEERS), 'batching', 'sharing', 'floor']
+
+const ourDefaultService = (/** @type {Way} */ way) => ourService(way)
 
 /**
  * @typedef {object} Language
@@ -184,12 +207,12 @@ const CONTENDERS = [...WAYS, ...Object.keys(PEERS), 'batching', 'floor']
  */
 /** @type {Record<string, Language>} */
 const LANGUAGES = {
-  rust: { command: WORKERS.rust, ours: ourService, ways: WAYS_WITHOUT_QUEUE, peers: ['pg-boss', 'graphile'] },
+  rust: { command: WORKERS.rust, ours: ourDefaultService, ways: WAYS_WITHOUT_QUEUE, peers: ['pg-boss', 'graphile', 'River'] },
   typescript: { command: WORKERS.typescript, ours: ourPackage, ways: WAYS_WITHOUT_QUEUE, peers: ['pg-boss'] },
   go: { command: WORKERS.go, ours: ourPackage, ways: ['inbox'], peers: ['River'] },
 }
 /** @type {Language} Only Rust runs the parts through SQS. */
-const RUST_THROUGH_SQS = { command: WORKERS.rust, ours: ourService, ways: ['sqs'], peers: ['by-hand'] }
+const RUST_THROUGH_SQS = { command: WORKERS.rust, ours: ourDefaultService, ways: ['sqs'], peers: ['by-hand', 'batched-by-hand'] }
 
 /**
  * The selected contestants of one part in one language, by name.
@@ -200,20 +223,23 @@ const RUST_THROUGH_SQS = { command: WORKERS.rust, ours: ourService, ways: ['sqs'
  */
 function select(part, { ours, ways, peers }, contenders, program) {
   const isSelected = (/** @type {string} */ name) => contenders.includes(name)
+  const { isThroughSqs, work } = PARTS[part]
   /** @type {Record<string, Contestant>} */
-  const selected = isSelected('floor') && !PARTS[part].isThroughSqs ? { floor } : {}
-  for (const peer of peers.filter(isSelected)) {
+  const selected = isSelected('floor') && !isThroughSqs && !work ? { floor } : {}
+  if (work && ours !== ourDefaultService) return {}
+  for (const peer of work ? [] : peers.filter(isSelected)) {
     const { contestant, settings } = PEERS[peer]
     for (const setting of words(process.env.PEER_SETTINGS) ?? [settings[part]]) {
       selected[`${peer} ${setting}`] = contestant(setting)
     }
   }
   for (const way of ways.filter(isSelected)) selected[way] = ours(way, resolve(program))
-  if (isSelected('batching') && ours === ourService && !PARTS[part].isThroughSqs) {
-    for (const way of ways.filter(isSelected)) selected[`${way} with batching`] = ourBatchingService(way)
+  const options = ours !== ourDefaultService ? [] : isThroughSqs || work ? ['sharing'] : ['batching', 'sharing']
+  for (const option of options.filter(isSelected)) {
+    for (const way of ways.filter(isSelected)) selected[`${way} with ${option}`] = ourService(way, option)
   }
   if (BASELINE && ours === ourPackage) selected.baseline = ours('inbox', resolve(BASELINE))
-  if (BASELINE_WORKER && ours === ourService) {
+  if (BASELINE_WORKER && ours === ourDefaultService && !work) {
     const command = [resolve(BASELINE_WORKER)]
     for (const way of ways.filter(isSelected)) selected[`older ${way}`] = (rig) => ourService(way)({ ...rig, command })
   }
@@ -227,7 +253,11 @@ function select(part, { ours, ways, peers }, contenders, program) {
  */
 function runsOf(part, languages) {
   if (!PARTS[part].isThroughSqs) {
-    return languages.map((name) => ({ part, title: `${part}, ${name}`, language: LANGUAGES[name], bytes: BODY_BYTES }))
+    const title = (/** @type {string} */ name, /** @type {number} */ bytes) =>
+      bytes === BODY_BYTES ? `${part}, ${name}` : `${part}, ${name}, ${bytes} bytes`
+    return languages.flatMap((name) =>
+      (CHOSEN_BODY_BYTES ?? [BODY_BYTES]).map((bytes) => ({ part, title: title(name, bytes), language: LANGUAGES[name], bytes })),
+    )
   }
   const sizes = languages.includes('rust') ? SQS_BODY_BYTES : []
   return sizes.map((bytes) => ({ part, title: `${part}, ${bytes} bytes`, language: RUST_THROUGH_SQS, bytes }))
@@ -251,7 +281,7 @@ async function interleave(part, command, contestants, bodyBytes) {
     for (const [name, contestant] of Object.entries(contestants)) {
       current = name
       const defer = (/** @type {() => unknown} */ cleanup) => cleanups.unshift(cleanup)
-      const entry = await enter(server, contestant, { command, defer }, bodyBytes)
+      const entry = await enter(server, contestant, { command, work: part.work, defer }, bodyBytes)
       await part.warmUp(entry)
       entered.push({ name, entry })
     }
@@ -291,19 +321,23 @@ function report(title, rounds, compared) {
   }
   const [decisive] = compared
   const cost = (/** @type {string} */ name) => median((round) => round[name][decisive]) * (decisive === 'rate' ? -1 : 1)
-  for (const way of WAYS.filter((way) => names.includes(way))) {
-    for (const other of [...Object.keys(PEERS), 'baseline', `older ${way}`, `${way} with batching`]) {
-      const [best] = names.filter((name) => name.startsWith(other)).sort((a, b) => cost(a) - cost(b))
-      if (!best) continue
-      for (const key of compared) {
-        const metric = `${METRICS[key][0]} / ${other}`
-        const ratio = median((round) => round[way][key] / round[best][key])
-        const { target, recorded } = LIMITS[`${title}, ${way}: ${metric}`] ?? {}
-        const bound = key === 'rate' ? 'minimum' : 'maximum'
-        const row = record(`${title}, ${way}`, metric, ratio, 'x', target ?? recorded, bound)
-        if (recorded) knownMiss(row, recorded)
-      }
+  const compare = (/** @type {string} */ subject, /** @type {string} */ other) => {
+    // A peer's name is followed by its setting.
+    const isOther = (/** @type {string} */ name) => (other in PEERS ? name.startsWith(`${other} `) : name === other)
+    const [best] = names.filter(isOther).sort((a, b) => cost(a) - cost(b))
+    if (!best || !names.includes(subject)) return
+    for (const key of compared) {
+      const metric = `${METRICS[key][0]} / ${other}`
+      const ratio = median((round) => round[subject][key] / round[best][key])
+      const { target, recorded } = LIMITS[`${title}, ${subject}: ${metric}`] ?? {}
+      const bound = key === 'rate' ? 'minimum' : 'maximum'
+      const row = record(`${title}, ${subject}`, metric, ratio, 'x', target ?? recorded, bound)
+      if (recorded) knownMiss(row, recorded)
     }
+  }
+  for (const way of WAYS) {
+    for (const other of [...Object.keys(PEERS), 'baseline', `older ${way}`, `${way} with batching`]) compare(way, other)
+    for (const other of [...Object.keys(PEERS), way]) compare(`${way} with sharing`, other)
   }
 }
 

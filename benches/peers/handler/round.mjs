@@ -52,6 +52,7 @@ export async function enter(server, contestant, rig, bodyBytes) {
   const rows = async (/** @type {string} */ sql) => (await admin.query(sql)).rows
   const count = async (/** @type {string} */ sql) => Number((await rows(`SELECT count(*) FROM (${sql}) t`))[0].count)
   const [{ tables }] = await rows(`SELECT string_agg(relid::regclass::text, ', ') AS tables FROM pg_stat_user_tables`)
+  const isRejected = (/** @type {number} */ n) => rig.work === 'failing' && n % 100 === 0
   let next = 0
   /** @type {(aggregate: number) => Event} */
   const event = (aggregate) => ({ n: next++, aggregate, text: randomBytes((bodyBytes - OTHER_BYTES) / 2).toString('hex') })
@@ -82,7 +83,7 @@ export async function enter(server, contestant, rig, bodyBytes) {
     const meter = await startMeter()
     await produce((events) => {
       const now = wallClock()
-      for (const { n } of events) sent.set(n, now)
+      for (const { n } of events) if (!isRejected(n)) sent.set(n, now)
     })
     await settle('events not handled', async () => sent.size - (await count('TABLE ledger')))
     if (unfinished) await settle('results not written', () => count(unfinished))

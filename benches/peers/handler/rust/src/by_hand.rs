@@ -139,21 +139,43 @@ pub async fn run_consumer() -> Result<()> {
 }
 
 async fn receive_and_apply(pool: PgPool, queue: Queue) -> Result<()> {
+    let shares_transactions = setting("together")? == Some(1);
     loop {
         let messages = queue.receive().await?;
         if messages.is_empty() {
             continue;
         }
 
-        for message in &messages {
-            apply_once(&pool, message).await?;
+        if shares_transactions {
+            apply_together(&pool, &messages).await?;
+        } else {
+            for message in &messages {
+                apply_once(&pool, message).await?;
+            }
         }
         queue.delete(messages).await?;
     }
 }
 
+fn id_of(message: &Message) -> Option<&String> {
+    message.attributes()?.get(&MessageSystemAttributeName::MessageDeduplicationId)
+}
+
+/// Books the messages of one response in one transaction, and records them with one statement.
+async fn apply_together(pool: &PgPool, messages: &[Message]) -> Result<()> {
+    let ids: Vec<_> = messages.iter().map(id_of).collect();
+
+    let mut tx = pool.begin().await?;
+    let record = sqlx::query_scalar("INSERT INTO seen SELECT unnest($1::text[]) ON CONFLICT DO NOTHING RETURNING id");
+    let new_ids: Vec<String> = record.bind(ids).fetch_all(&mut *tx).await?;
+    for message in messages.iter().filter(|message| id_of(message).is_some_and(|id| new_ids.contains(id))) {
+        book(&serde_json::from_str(message.body().unwrap_or_default())?, &mut tx).await?;
+    }
+    Ok(tx.commit().await?)
+}
+
 async fn apply_once(pool: &PgPool, message: &Message) -> Result<()> {
-    let id = message.attributes().and_then(|all| all.get(&MessageSystemAttributeName::MessageDeduplicationId));
+    let id = id_of(message);
     let change: Change = serde_json::from_str(message.body().unwrap_or_default())?;
 
     let mut tx = pool.begin().await?;

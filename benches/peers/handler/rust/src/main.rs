@@ -5,6 +5,7 @@ mod by_hand;
 mod floor;
 mod graphile;
 mod ours;
+mod river;
 
 use std::{env, io, process, thread};
 
@@ -64,6 +65,7 @@ async fn main() -> Result<()> {
         Some("inbox") => ours::run(|service| service.route("order", "inbox:inbox")).await,
         Some("stored-once") => ours::run(|service| service.handle_own("order")).await,
         Some("graphile") => graphile::run().await,
+        Some("river") => river::run().await,
         Some("sqs-sender") => ours::run_sender(&env::var("QUEUE_URL")?).await,
         Some("sqs-consumer") => {
             let queue_url = env::var("QUEUE_URL")?;
