@@ -1840,6 +1840,7 @@ DECLARE
     own_timeout CONSTANT interval := nullif(current_setting('lock_timeout'), '0');
     lock_timeout CONSTANT interval := least('50ms', own_timeout, current_setting('deadlock_timeout')::interval / 4);
     locked text[];
+    first_recorded bigint;
     -- An assignment costs less than PERFORM.
     setting text;
 BEGIN
@@ -1850,10 +1851,6 @@ BEGIN
     IF current_setting('synchronous_commit') = 'off' THEN
         setting := set_config('synchronous_commit', 'on', true);
     END IF;
-
-    EXECUTE format(
-        'DECLARE outbox_group NO SCROLL CURSOR WITH HOLD FOR SELECT outbox_apply_reject(%s, %L)', ids[1],
-        'has begun this shared transaction, which no function may end: remove the COMMIT');
 
     -- The locks come first, so that the next statement sees what their last holders have committed.
     locked := ARRAY(
@@ -1909,8 +1906,12 @@ BEGIN
     SELECT array_agg(CASE WHEN a.is_recorded
                           THEN outbox_apply_cause(a.source, a.producer_id, a.first_identity, a.reapplications) END
                      ORDER BY a.place),
-           array_agg(a.before ORDER BY a.place)
-    INTO causes, applied_before FROM admitted AS a;
+           array_agg(a.before ORDER BY a.place),
+           min(a.id) FILTER (WHERE a.is_recorded)
+    INTO causes, applied_before, first_recorded FROM admitted AS a;
+
+    -- This queues the trigger once. A trigger on INSERT would cost every call of outbox_apply.
+    UPDATE outbox_applied AS a SET transaction_id = a.transaction_id WHERE a.message_id = first_recorded;
 
     setting := set_config('outbox.cause', coalesce((array_remove(causes, NULL))[1], ''), true);
 END
@@ -3727,7 +3728,7 @@ CREATE OR REPLACE FUNCTION outbox_guard_in_time(aggregate_id text)
 AS $function$
 #variable_conflict use_column
 BEGIN
-    IF current_setting('outbox.group', true) = 'on' THEN
+    IF current_setting('outbox.group', true) <> '' THEN
         INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_guard_in_time.aggregate_id)
         ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
         RETURN;
@@ -4930,6 +4931,20 @@ BEGIN
     IF kind IS NOT NULL THEN
         RAISE EXCEPTION 'message % is a % gate, which only the operator role can resolve', OLD.id, kind
             USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    RETURN NULL;
+END
+$function$;
+
+--- function outbox_protect_group()
+CREATE OR REPLACE FUNCTION outbox_protect_group()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    IF pg_catalog.current_setting('outbox.group', true) IS DISTINCT FROM 'complete' THEN
+        RAISE EXCEPTION 'message % has begun this shared transaction, which no function may end: remove the COMMIT',
+            NEW.message_id USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     RETURN NULL;
 END
@@ -8049,6 +8064,12 @@ CREATE OR REPLACE TRIGGER outbox_wake AFTER INSERT ON outbox
     FOR EACH STATEMENT WHEN (pg_sequence_last_value('outbox_sleep'::regclass) IS NOT NULL)
     EXECUTE FUNCTION outbox_wake();
 
+--- trigger outbox_protect_group on outbox_applied
+DROP TRIGGER IF EXISTS outbox_protect_group ON outbox_applied;
+CREATE CONSTRAINT TRIGGER outbox_protect_group AFTER UPDATE OF transaction_id ON outbox_applied DEFERRABLE INITIALLY DEFERRED
+    FOR EACH ROW WHEN (current_setting('outbox.group'::text, true) = 'on'::text)
+    EXECUTE FUNCTION outbox_protect_group();
+
 --- trigger outbox_audit_advance_ids on outbox_audit
 CREATE OR REPLACE TRIGGER outbox_audit_advance_ids BEFORE INSERT ON outbox_audit
     FOR EACH STATEMENT
@@ -8468,6 +8489,9 @@ REVOKE EXECUTE ON FUNCTION outbox_predecessor_sent(text[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_protect_gate()
 REVOKE EXECUTE ON FUNCTION outbox_protect_gate() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_protect_group()
+REVOKE EXECUTE ON FUNCTION outbox_protect_group() FROM PUBLIC;
 
 --- grant SELECT on outbox_purge_bound
 GRANT SELECT ON outbox_purge_bound TO PUBLIC;

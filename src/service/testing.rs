@@ -15,7 +15,7 @@ use super::event::{Event, TEST_SOURCE};
 use super::event_type::EventType;
 use super::outbox::in_schema;
 use crate::enqueue::headers;
-use crate::inbox::handler::group::{Group, GroupApplier, GroupFailure};
+use crate::inbox::handler::group::{Group, GroupApplier};
 use crate::inbox::handler::remote::{FirstStep, with_result};
 use crate::inbox::handler::transaction::{Applier, ensure_ended};
 use crate::inbox::handler::{self, EventTimes, HandlerError, TransactionFn};
@@ -229,8 +229,7 @@ impl Test {
 
         let function = Arc::clone(&self.service.functions).combined();
         for (_, event) in stored {
-            let called = group.call_next(tx, event.clone(), &function, None).await;
-            called.map_err(|(GroupFailure::Failed(error) | GroupFailure::Committed(error))| error)?;
+            group.call_next(tx, event.clone(), &function, None).await?;
         }
         Ok(group)
     }

@@ -177,7 +177,7 @@ BEGIN
         (65, 'fill typed state', '6ffab7ec2c69dd620bfc5e88b3a9733a1ae61645e45b2c2485a568a05e4640edda4f994a23a91d29ca311ceba401c850'),
         (66, 'read typed state', 'a57d46bb5f3d03f59dbb1ed87d1c8c076095e038a7bcbb6e1139a4b1ba84ecfee289919ea83500946c4b18380179b621'),
         (67, 'runs', 'ee789b596d864ba016d057a395e2e9cc3a3614fb8d78452c3766c50304329c6a065dfe314eaece7970ae11594704c8c7'),
-        (68, 'waits in doubt', '3001765c4cddfe938208336cf648c3d25dad9c9714d157101efd08f7d1fbd489e795ee1ae6efe0313f5a26dc0a22c4ef')
+        (68, 'waits in doubt', '0f2708113c68d445e316ace03b3423aaeb5e57f4fa4350a8736a6d011af1a59ae47d9422dd6f94e073f1288f5e2bcb17')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -21148,7 +21148,7 @@ END
 $$;
 $outbox_sql$),
 
-(68, 'waits in doubt', '3001765c4cddfe938208336cf648c3d25dad9c9714d157101efd08f7d1fbd489e795ee1ae6efe0313f5a26dc0a22c4ef',
+(68, 'waits in doubt', '0f2708113c68d445e316ace03b3423aaeb5e57f4fa4350a8736a6d011af1a59ae47d9422dd6f94e073f1288f5e2bcb17',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 68;',
 $outbox_sql$-- An inbox waits where a link leaves it in doubt, and a purge keeps what a schedule needs. It rewrites no table.
 
@@ -21196,6 +21196,22 @@ COMMENT ON COLUMN outbox_schedule.expired_before IS 'The last purge was for the 
 ALTER TABLE outbox_identity ADD COLUMN had_receivers_at timestamptz;
 COMMENT ON COLUMN outbox_identity.had_receivers_at IS
     'When this inbox last had a receiver with a route lease, to within a day. NULL if it never had one';
+
+-- The generated part below has the function's body.
+CREATE FUNCTION outbox_protect_group() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+REVOKE ALL ON FUNCTION outbox_protect_group FROM PUBLIC;
+
+DO $$
+BEGIN
+    EXECUTE format('ALTER FUNCTION outbox_protect_group OWNER TO %s',
+                   (SELECT relowner::regrole FROM pg_class WHERE oid = 'outbox'::regclass));
+END
+$$;
+
+-- Every handler reads outbox_identity first, which this migration has locked. So this waits for none of them.
+CREATE CONSTRAINT TRIGGER outbox_protect_group AFTER UPDATE OF transaction_id ON outbox_applied
+    INITIALLY DEFERRED FOR EACH ROW WHEN (current_setting('outbox.group', true) = 'on')
+    EXECUTE FUNCTION outbox_protect_group();
 
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 
@@ -21357,9 +21373,8 @@ COMMENT ON FUNCTION outbox_apply IS
 -- Each result has an element for each id. `causes` has the value for the setting outbox.cause (P11), or NULL if the
 -- message is not recorded. `applied_before` is for outbox_apply_take_back.
 --
--- The records precede their functions, so a COMMIT from one of those would lose the later messages (P10). A cursor
--- WITH HOLD prevents that: PostgreSQL runs its query at the commit, and this one fails. The caller closes the cursor
--- after its last function, which needs no privilege. A deferred trigger would need a row to be written.
+-- The records precede their functions, so the deferred trigger outbox_protect_group makes a function's COMMIT fail. After
+-- its last function, the caller sets outbox.group to `complete`, which needs no privilege.
 --
 -- Execute: handler
 CREATE OR REPLACE FUNCTION outbox_apply_group(
@@ -21372,6 +21387,7 @@ DECLARE
     own_timeout CONSTANT interval := nullif(current_setting('lock_timeout'), '0');
     lock_timeout CONSTANT interval := least('50ms', own_timeout, current_setting('deadlock_timeout')::interval / 4);
     locked text[];
+    first_recorded bigint;
     -- An assignment costs less than PERFORM.
     setting text;
 BEGIN
@@ -21382,10 +21398,6 @@ BEGIN
     IF current_setting('synchronous_commit') = 'off' THEN
         setting := set_config('synchronous_commit', 'on', true);
     END IF;
-
-    EXECUTE format(
-        'DECLARE outbox_group NO SCROLL CURSOR WITH HOLD FOR SELECT outbox_apply_reject(%s, %L)', ids[1],
-        'has begun this shared transaction, which no function may end: remove the COMMIT');
 
     -- The locks come first, so that the next statement sees what their last holders have committed.
     locked := ARRAY(
@@ -21441,8 +21453,12 @@ BEGIN
     SELECT array_agg(CASE WHEN a.is_recorded
                           THEN outbox_apply_cause(a.source, a.producer_id, a.first_identity, a.reapplications) END
                      ORDER BY a.place),
-           array_agg(a.before ORDER BY a.place)
-    INTO causes, applied_before FROM admitted AS a;
+           array_agg(a.before ORDER BY a.place),
+           min(a.id) FILTER (WHERE a.is_recorded)
+    INTO causes, applied_before, first_recorded FROM admitted AS a;
+
+    -- This queues the trigger once. A trigger on INSERT would cost every call of outbox_apply.
+    UPDATE outbox_applied AS a SET transaction_id = a.transaction_id WHERE a.message_id = first_recorded;
 
     setting := set_config('outbox.cause', coalesce((array_remove(causes, NULL))[1], ''), true);
 END
@@ -21482,6 +21498,25 @@ $$;
 
 COMMENT ON FUNCTION outbox_apply_take_back IS
     'Internal: undoes outbox_apply_group for the messages whose functions were not called';
+
+-- This trigger function runs at the commit of a group, and fails unless the caller of outbox_apply_group has declared
+-- the group complete. A function's own COMMIT would lose the messages whose functions have not run yet (P10).
+--
+-- The role may have no privilege by then, so it calls none of our functions.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_protect_group() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF pg_catalog.current_setting('outbox.group', true) IS DISTINCT FROM 'complete' THEN
+        RAISE EXCEPTION 'message % has begun this shared transaction, which no function may end: remove the COMMIT',
+            NEW.message_id USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_protect_group IS
+    'Keeps a Rust function from committing a transaction that it shares';
 
 -- Up to schema 52, an inbox took the attribute outbox-link for a header, so such a record's digest includes it.
 -- The link can differ between two copies. The first one's is known for as long as its message is retained.
@@ -21627,7 +21662,7 @@ COMMENT ON FUNCTION outbox_record_routes IS
 CREATE OR REPLACE FUNCTION outbox_guard_in_time(aggregate_id text) RETURNS void LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 BEGIN
-    IF current_setting('outbox.group', true) = 'on' THEN
+    IF current_setting('outbox.group', true) <> '' THEN
         INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_guard_in_time.aggregate_id)
         ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
         RETURN;
@@ -22606,8 +22641,9 @@ DECLARE
         outbox_predecessor_sent, outbox_schedules_for_purge, outbox_source_since, outbox_take_over}';
     replaced CONSTANT name[] := '{
         outbox_apply, outbox_follow_links, outbox_guard_in_time, outbox_had_link_digested,
-        outbox_lacks_predecessor, outbox_place, outbox_receive_parse, outbox_record_routes,
-        outbox_repaired, outbox_replay_digest, outbox_start_reading, outbox_store}';
+        outbox_lacks_predecessor, outbox_place, outbox_protect_group, outbox_receive_parse,
+        outbox_record_routes, outbox_repaired, outbox_replay_digest, outbox_start_reading,
+        outbox_store}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP

@@ -4,9 +4,8 @@
 -- Each result has an element for each id. `causes` has the value for the setting outbox.cause (P11), or NULL if the
 -- message is not recorded. `applied_before` is for outbox_apply_take_back.
 --
--- The records precede their functions, so a COMMIT from one of those would lose the later messages (P10). A cursor
--- WITH HOLD prevents that: PostgreSQL runs its query at the commit, and this one fails. The caller closes the cursor
--- after its last function, which needs no privilege. A deferred trigger would need a row to be written.
+-- The records precede their functions, so the deferred trigger outbox_protect_group makes a function's COMMIT fail. After
+-- its last function, the caller sets outbox.group to `complete`, which needs no privilege.
 --
 -- Execute: handler
 CREATE OR REPLACE FUNCTION outbox_apply_group(
@@ -19,6 +18,7 @@ DECLARE
     own_timeout CONSTANT interval := nullif(current_setting('lock_timeout'), '0');
     lock_timeout CONSTANT interval := least('50ms', own_timeout, current_setting('deadlock_timeout')::interval / 4);
     locked text[];
+    first_recorded bigint;
     -- An assignment costs less than PERFORM.
     setting text;
 BEGIN
@@ -29,10 +29,6 @@ BEGIN
     IF current_setting('synchronous_commit') = 'off' THEN
         setting := set_config('synchronous_commit', 'on', true);
     END IF;
-
-    EXECUTE format(
-        'DECLARE outbox_group NO SCROLL CURSOR WITH HOLD FOR SELECT outbox_apply_reject(%s, %L)', ids[1],
-        'has begun this shared transaction, which no function may end: remove the COMMIT');
 
     -- The locks come first, so that the next statement sees what their last holders have committed.
     locked := ARRAY(
@@ -88,8 +84,12 @@ BEGIN
     SELECT array_agg(CASE WHEN a.is_recorded
                           THEN outbox_apply_cause(a.source, a.producer_id, a.first_identity, a.reapplications) END
                      ORDER BY a.place),
-           array_agg(a.before ORDER BY a.place)
-    INTO causes, applied_before FROM admitted AS a;
+           array_agg(a.before ORDER BY a.place),
+           min(a.id) FILTER (WHERE a.is_recorded)
+    INTO causes, applied_before, first_recorded FROM admitted AS a;
+
+    -- This queues the trigger once. A trigger on INSERT would cost every call of outbox_apply.
+    UPDATE outbox_applied AS a SET transaction_id = a.transaction_id WHERE a.message_id = first_recorded;
 
     setting := set_config('outbox.cause', coalesce((array_remove(causes, NULL))[1], ''), true);
 END

@@ -8,7 +8,7 @@
 CREATE OR REPLACE FUNCTION outbox_guard_in_time(aggregate_id text) RETURNS void LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 BEGIN
-    IF current_setting('outbox.group', true) = 'on' THEN
+    IF current_setting('outbox.group', true) <> '' THEN
         INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_guard_in_time.aggregate_id)
         ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
         RETURN;

@@ -217,13 +217,6 @@ impl HandlerError {
         Self { is_own_text, ..Self::new(TRANSACTION_ENDED, cause, Retry::Never) }
     }
 
-    /// A function has committed its group, and so the record of an event that may not have been applied.
-    pub(super) fn group_committed() -> Self {
-        let cause = "a function of its shared transaction has sent CLOSE ALL and COMMIT, so this event has a record, but \
-                     may have no effect: check that, and retry it with --apply-again or skip it";
-        Self::new(TRANSACTION_ENDED, cause, Retry::Never).in_own_words()
-    }
-
     pub(super) fn timed_out() -> Self {
         Self::of_own_step(TIMED_OUT)("the call was cancelled, because it exceeded its timeout")
     }

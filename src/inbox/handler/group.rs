@@ -3,7 +3,7 @@
 //! One statement records all of them. Each function is then followed by a statement that checks the transaction, and
 //! sets the next cause (P11). Without that check, the functions after a ROLLBACK would commit statement by statement.
 //!
-//! The SQL function `outbox_apply_group` makes a function's COMMIT fail.
+//! The deferred trigger `outbox_protect_group` makes a function's COMMIT fail.
 
 use std::sync::Arc;
 
@@ -11,8 +11,7 @@ use sqlx::{AssertSqlSafe, Executor as _, PgConnection, PgTransaction};
 
 use super::error::HandlerError;
 use super::transaction::{
-    APPLY_FAILED, Applier, Deadline, TransactionIdentity, not_committed, says_committed, says_rolled_back,
-    without_header,
+    APPLY_FAILED, Applier, Deadline, TransactionIdentity, not_committed, says_rolled_back, without_header,
 };
 use super::{Event, TransactionFn};
 use crate::message::MessageId;
@@ -48,14 +47,6 @@ struct Member {
     cause: String,
     /// What its aggregate had applied last before this group.
     applied_before: Option<MessageId>,
-}
-
-/// Why a group cannot go on after a member's function.
-pub(crate) enum GroupFailure {
-    /// Nothing of the group has committed, or can commit.
-    Failed(HandlerError),
-    /// The function has closed the group's cursor and then committed, so the later members have records without effects.
-    Committed(HandlerError),
 }
 
 impl GroupApplier {
@@ -112,25 +103,22 @@ impl Group<'_> {
         event: Event,
         function: &TransactionFn,
         deadline: Option<Deadline<'_>>,
-    ) -> Result<(), GroupFailure> {
+    ) -> Result<(), HandlerError> {
         let applier = &self.statements.applier;
         let returned = applier.call(tx, self.identity, event, function, deadline).await;
         if returned.as_ref().is_err_and(|error| error.is_timed_out() || error.is_transaction_ended()) {
-            return returned.map_err(GroupFailure::Failed);
+            return returned;
         }
 
         let next_cause = self.members.get(self.called + 1).map_or("", |next| &next.cause);
         match (self.continue_with(tx, next_cause).await, returned) {
-            (Err(check), _) if says_committed(&check) => Err(GroupFailure::Committed(not_committed(check))),
-            (Err(check), returned) if says_rolled_back(&check) => {
-                Err(GroupFailure::Failed(HandlerError::transaction_ended(returned.err())))
-            }
-            (_, Err(error)) => Err(GroupFailure::Failed(error)),
+            (Err(check), returned) if says_rolled_back(&check) => Err(HandlerError::transaction_ended(returned.err())),
+            (_, Err(error)) => Err(error),
             // That error may have been left by a statement which the function has cancelled.
             (Err(_), Ok(())) if applier.was_rolled_back(tx, self.identity.id).await => {
-                Err(GroupFailure::Failed(HandlerError::transaction_ended(None)))
+                Err(HandlerError::transaction_ended(None))
             }
-            (Err(check), Ok(())) => Err(GroupFailure::Failed(not_committed(check))),
+            (Err(check), Ok(())) => Err(not_committed(check)),
             (Ok(()), Ok(())) => {
                 self.called += 1;
                 Ok(())
@@ -156,7 +144,7 @@ impl Group<'_> {
             subtransactions = count.fetch_optional(&mut *tx).await.map_err(not_committed)?;
         }
 
-        tx.execute("CLOSE outbox_group").await.map_err(not_committed)?;
+        tx.execute(r#"SET LOCAL outbox."group" = 'complete'"#).await.map_err(not_committed)?;
         tx.commit().await.map_err(not_committed)?;
         Ok(subtransactions.map(i32::unsigned_abs))
     }

@@ -24,7 +24,6 @@ use tracing::Instrument as _;
 
 use super::connection::CallConnection;
 use super::error::HandlerError;
-use super::group::GroupFailure;
 use super::plan::{Plan, Step};
 use super::shared_set::{Mode, SharedSet};
 use super::transaction::{Deadline, OVERTIME, ensure_ended};
@@ -69,11 +68,6 @@ enum Setback {
     Transaction(HandlerError),
     Function {
         culprit: usize,
-        error: HandlerError,
-    },
-    /// A function has committed the records of these events, which are its own and the later ones.
-    Committed {
-        unfinished: Vec<usize>,
         error: HandlerError,
     },
 }
@@ -227,14 +221,8 @@ impl<'a, F> SharingRequest<'a, F> {
             let event = event.map_err(|error| Setback::Function { culprit: place, error })?;
             let span = report::span(message, &event);
             let result = group.call_next(&mut tx, event, &handler.function, deadline).instrument(span).await;
-            match result {
-                Ok(()) => called += 1,
-                Err(GroupFailure::Failed(error)) => return Err(Setback::Function { culprit: place, error }),
-                Err(GroupFailure::Committed(error)) => {
-                    self.plan.set_applied(&members[..called]);
-                    return Err(Setback::Committed { unfinished: members[called..].to_vec(), error });
-                }
-            }
+            result.map_err(|error| Setback::Function { culprit: place, error })?;
+            called += 1;
         }
 
         let subtransactions = group.commit(tx).await.map_err(Setback::Transaction)?;
@@ -262,14 +250,6 @@ impl<'a, F> SharingRequest<'a, F> {
                 metrics::group_falls_back(Fallback::TransactionEnded);
                 self.report(culprit, &error);
                 self.plan.set_outcome(culprit, error.into_outcome(false));
-                false
-            }
-            Setback::Committed { unfinished, error } => {
-                metrics::group_falls_back(Fallback::TransactionEnded);
-                self.report(unfinished[0], &error);
-                for place in unfinished {
-                    self.plan.set_outcome(place, HandlerError::group_committed().into_outcome(false));
-                }
                 false
             }
             Setback::Function { culprit, error } if error.is_timed_out() => {

@@ -233,14 +233,9 @@ pub(super) fn not_committed(error: sqlx::Error) -> HandlerError {
         }
         _ if says_rolled_back(&error) => HandlerError::transaction_ended(None),
         // The record is committed too, so the dispatcher's comparison makes this a gate.
-        _ if says_committed(&error) => HandlerError::of("the function ended the transaction")(COMMITTED),
+        _ if quotes(&error, COMMITTED) => HandlerError::of("the function ended the transaction")(COMMITTED),
         _ => HandlerError::of("COMMIT failed")(error),
     }
-}
-
-/// Whether `check.sql` has found the transaction committed.
-pub(super) fn says_committed(error: &sqlx::Error) -> bool {
-    quotes(error, COMMITTED)
 }
 
 /// Whether `check.sql` has found the transaction rolled back.

@@ -113,8 +113,10 @@ WITH home AS MATERIALIZED (
     FROM routine AS f
     CROSS JOIN home AS h
     UNION ALL
+    -- A constraint trigger cannot be replaced.
     SELECT 5, 1, 'trigger', r.name, t.tgname::text,
-           regexp_replace(
+           CASE t.tgconstraint WHEN 0 THEN '' ELSE format(E'DROP TRIGGER IF EXISTS %s ON %s;\n', t.tgname, r.name) END
+           || regexp_replace(
                replace(pg_get_triggerdef(t.oid, true), 'CREATE TRIGGER', 'CREATE OR REPLACE TRIGGER'),
                ' (FOR EACH|EXECUTE FUNCTION) ', E'\n    \\1 ', 'g') || ';'
            || CASE WHEN t.tgenabled IN ('O', 'A') THEN ''

@@ -47,7 +47,9 @@ impl Calls {
             "rollback" => _ = tx.execute("ROLLBACK").await?,
             "rollback-and-fail" => return Err(format!("{:?}", tx.execute("ROLLBACK").await).into()),
             "commit" => _ = tx.execute("COMMIT").await?,
-            "close-and-commit" => _ = tx.execute("CLOSE ALL; COMMIT").await?,
+            "reset-and-commit" => _ = tx.execute("CLOSE ALL; RESET ALL; COMMIT").await?,
+            "drop-role-and-commit" => _ = tx.execute("SET LOCAL ROLE pg_signal_backend; COMMIT").await?,
+            "check-constraints" => _ = tx.execute("SET CONSTRAINTS ALL IMMEDIATE").await?,
             "disconnect" => _ = tx.execute("SELECT pg_terminate_backend(pg_backend_pid())").await?,
             "slow" => advance(Duration::from_millis(300)).await,
             "late-error" => {

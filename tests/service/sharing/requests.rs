@@ -161,7 +161,7 @@ async fn after_a_timeout_nothing_runs_again() {
 // P10
 #[tokio::test]
 async fn a_function_that_loses_the_transaction_is_not_called_again_and_nothing_follows_it() {
-    for mistake in ["rollback", "rollback-and-fail", "commit"] {
+    for mistake in ["rollback", "rollback-and-fail", "commit", "reset-and-commit", "drop-role-and-commit"] {
         let (shop, culprit) = (Shop::new().await, &*format!("a2 {mistake}"));
 
         assert_eq!(shop.request(&["a1", culprit, "b1"]).await, ["rolled back", "ended", "withheld"]);
@@ -193,12 +193,14 @@ async fn a_kill_right_after_the_commit_of_a_function_loses_and_doubles_nothing()
     assert_eq!(shop.transactions().await, ["a1,c1"]);
 }
 
-// P10
 #[tokio::test]
-async fn a_commit_past_the_cursor_makes_a_gate_of_each_event_that_has_only_its_record() {
+async fn a_function_that_checks_all_deferred_constraints_goes_alone() {
     let shop = Shop::new().await;
 
-    assert_eq!(shop.request(&["a1", "b1 close-and-commit", "c1"]).await, ["applied", "ended", "ended"]);
+    assert_eq!(shop.request(&["a1", "b1 check-constraints", "c1"]).await, ["applied"; 3]);
+
+    assert_eq!(shop.transactions().await, ["a1", "b1 check-constraints", "c1"]);
+    assert_eq!(shop.calls.failed(), [""; 0]);
 }
 
 #[tokio::test]

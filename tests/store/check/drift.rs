@@ -74,6 +74,7 @@ async fn triggers_are_repaired() {
              FOR EACH ROW EXECUTE FUNCTION outbox_guard_insert()",
             "outbox_guard AFTER INSERT",
         ),
+        ("ALTER TABLE outbox_applied DISABLE TRIGGER outbox_protect_group", "DISABLE TRIGGER outbox_protect_group"),
         ("ALTER TABLE outbox DISABLE TRIGGER ALL", "DISABLE TRIGGER outbox_guard"),
     ])
     .await;
