@@ -92,7 +92,7 @@ impl Request {
             let rejection = (StatusCode::UNPROCESSABLE_ENTITY, marker, "injected rejection");
             return Ok((Point::Rejected, rejection.into_response()));
         }
-        if let Some(mistake) = tap.mistake(*data).await
+        if let Some(mistake) = tap.mistake(*data, false).await
             && let Some(response) = mistake.make(pool, key, *data, *started).await?
         {
             return Ok((Point::Mistaken, response));

@@ -46,6 +46,10 @@ pub(crate) enum Mistake {
 }
 
 impl Mistake {
+    pub(crate) fn needs_group(self) -> bool {
+        self == Self::InFunction(Failure::Commit)
+    }
+
     /// Whether it commits the record without the effect. Only its response tells that from a good
     /// commit, so the run lets no fault take that response.
     pub(crate) const fn loses_effect(self) -> bool {

@@ -27,6 +27,7 @@ pub(crate) const REJECTED: &str = "the function rejected the message";
 /// With sharing, the accounts contend for eight rows.
 pub(crate) const TOTALS: &str = "CREATE TABLE totals AS SELECT generate_series(0, 7) AS id, 0::bigint AS cents";
 const ADD_TO_TOTAL: &str = "UPDATE totals SET cents = cents + $2 WHERE id = $1 % 8";
+const IS_IN_GROUP: &str = "SELECT coalesce(current_setting('outbox.group', true) = 'on', false)";
 
 const LAST_SWITCHOVER: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_mins(1);
@@ -65,7 +66,8 @@ pub(crate) async fn book(tap: &Remote, entry: Entry, tx: &mut PgConnection) -> R
     if !tap.pass(Point::Requested, entry).await {
         return Err(HandlerError::permanent("injected rejection"));
     }
-    let mistake = tap.mistake(entry).await;
+    let is_in_group = replica::shares_transactions() && sqlx::query_scalar(IS_IN_GROUP).fetch_one(&mut *tx).await?;
+    let mistake = tap.mistake(entry, is_in_group).await;
 
     // The row gets its position after a stall, so the ledger shows whatever overtook it.
     replica::begin(tap, entry, tx).await?;
@@ -89,7 +91,7 @@ pub(crate) enum Failure {
     IgnoredSqlError,
     /// The function succeeds outside of a transaction. That is a gate, which the operator retries.
     Rollback,
-    /// The function sends COMMIT, which is a gate too. In a group, that COMMIT fails.
+    /// The function sends COMMIT in a group. That fails, and is a gate too.
     Commit,
 }
 

@@ -112,9 +112,10 @@ impl Tap {
         self.mistakes.lock().unwrap().get(&entry).copied()
     }
 
-    fn assign_mistake(&self, entry: Entry) -> Option<Mistake> {
+    fn assign_mistake(&self, entry: Entry, is_in_group: bool) -> Option<Mistake> {
         let requests = self.events.lock().unwrap().iter().filter(|step| **step == (Point::Requested, entry)).count();
-        let mistake = self.next_mistake.lock().unwrap().take_if(|_| requests == 1)?;
+        let mistake =
+            self.next_mistake.lock().unwrap().take_if(|it| requests == 1 && (is_in_group || !it.needs_group()))?;
         self.mistakes.lock().unwrap().insert(entry, mistake);
         Some(mistake)
     }
@@ -160,7 +161,8 @@ impl Tap {
     pub(crate) async fn listen(self: Arc<Self>) -> String {
         let tap = Arc::clone(&self);
         let mistake = async move |body: String| {
-            serde_json::to_string(&tap.assign_mistake(serde_json::from_str(&body).unwrap())).unwrap()
+            let (entry, is_in_group) = serde_json::from_str(&body).unwrap();
+            serde_json::to_string(&tap.assign_mistake(entry, is_in_group)).unwrap()
         };
         let pass = move |body: String| async move {
             let (point, replica, entry) = serde_json::from_str(&body).unwrap();
@@ -184,8 +186,9 @@ impl Remote {
     }
 
     /// The mistake to make with this entry.
-    pub(crate) async fn mistake(&self, entry: Entry) -> Option<Mistake> {
-        let request = self.client.post(format!("{}/mistake", self.url)).body(serde_json::to_string(&entry).unwrap());
+    pub(crate) async fn mistake(&self, entry: Entry, is_in_group: bool) -> Option<Mistake> {
+        let body = serde_json::to_string(&(entry, is_in_group)).unwrap();
+        let request = self.client.post(format!("{}/mistake", self.url)).body(body);
         serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap()
     }
 
