@@ -106,7 +106,7 @@ impl Claimer {
             load,
             to_publish_stage,
             event_type_queues: event_type_queues(&shared.destinations),
-            extender: Extender::new(&shared.config),
+            extender: Extender::new(&shared.config, shared.destinations.shares_transactions()),
             linker: shared.linker.clone(),
             has_just_extended: false,
             arrivals: shared.store.watch_arrivals(),

@@ -21,6 +21,9 @@ use crate::model::server::ServerStart;
 /// the pause between two claims is negligible.
 const AHEAD: Duration = Duration::from_millis(600);
 
+/// A group can take more than a whole run. With this many runs, a lane has its next group while it is extended.
+const RUNS_FOR_GROUPS: usize = 4;
+
 /// The lanes that may have more messages, by aggregate.
 #[derive(Debug)]
 pub(crate) struct Extender {
@@ -28,7 +31,7 @@ pub(crate) struct Extender {
     server: ServerStart,
     /// Rows for all lanes together: two batches, which leaves one for the heads of other aggregates.
     budget: usize,
-    run_length: usize,
+    max_depth: usize,
     group_batching: usize,
 }
 
@@ -49,12 +52,13 @@ pub(super) struct ExtensionPlan {
 }
 
 impl Extender {
-    pub(crate) fn new(config: &DispatcherConfig) -> Self {
+    pub(crate) fn new(config: &DispatcherConfig, shares_transactions: bool) -> Self {
+        let runs = if shares_transactions { RUNS_FOR_GROUPS } else { 1 };
         Self {
             lanes: HashMap::new(),
             server: ServerStart::default(),
             budget: 2 * config.batch_size as usize,
-            run_length: config.run_length as usize,
+            max_depth: runs * config.run_length as usize,
             group_batching: 1,
         }
     }
@@ -115,7 +119,7 @@ impl Extender {
     /// Messages per lane.
     fn depth(&self, per_message: Option<Duration>) -> usize {
         let messages = per_message.map_or(0, |time| AHEAD.as_micros() / time.as_micros().max(1)) as usize;
-        messages.min(self.run_length).min(self.budget / self.lanes.len().max(1))
+        messages.min(self.max_depth).min(self.budget / self.lanes.len().max(1))
     }
 
     /// Appends the claimed runs to their lanes. Returns those whose lane has ended meanwhile.
@@ -173,7 +177,7 @@ mod tests {
     fn with_lanes(count: i64) -> (Extender, Vec<Lane>) {
         let mut lanes =
             Lane::split((0..count).map(|id| claimed_message(&format!("order-{id}"), id)).collect(), Instant::now());
-        let mut extender = Extender::new(&DispatcherConfig::default());
+        let mut extender = Extender::new(&DispatcherConfig::default(), false);
         extender.claimed(&mut lanes, &(0..count).collect(), "w");
         (extender, lanes)
     }
@@ -187,6 +191,12 @@ mod tests {
     fn a_slower_destination_gets_shorter_lanes() {
         let (mut extender, _lanes) = with_lanes(1);
         assert_eq!([0, 20, 200, 2_000].map(|ms| rows(&mut extender, ms, 100)), [vec![49], vec![29], vec![2], vec![]]);
+    }
+
+    #[test]
+    fn only_quick_functions_that_share_transactions_get_longer_lanes() {
+        let extender = Extender::new(&DispatcherConfig::default(), true);
+        assert_eq!([1, 20].map(|ms| extender.depth(Some(Duration::from_millis(ms)))), [200, 30]);
     }
 
     // P12

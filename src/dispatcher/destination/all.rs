@@ -79,6 +79,10 @@ impl Destinations {
         Arc::clone(target)
     }
 
+    pub(in crate::dispatcher) fn shares_transactions(&self) -> bool {
+        lock(&self.targets).values().any(|target| target.policy.packing == Packing::SharedRuns)
+    }
+
     /// The SQS queues, which may have an inbox that waits.
     pub(in crate::dispatcher) fn linked_queues(&self) -> Vec<Arc<DestinationState>> {
         lock(&self.targets).values().filter(|target| target.is_linked_queue()).cloned().collect()
