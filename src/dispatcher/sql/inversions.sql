@@ -25,7 +25,9 @@ WITH claimed AS MATERIALIZED (
     SELECT e.id, e.first_tried_at,
            min(e.first_tried_at) FILTER (WHERE e.is_sent) OVER (
                PARTITION BY e.aggregate_id ORDER BY e.id DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS overtaken_at
-    FROM (SELECT c.id, c.aggregate_id, c.first_tried_at, c.is_sent FROM claimed AS c UNION SELECT * FROM later) AS e
+    FROM (SELECT c.id, c.aggregate_id, c.first_tried_at, c.is_sent FROM claimed AS c
+          -- An unsent message has overtaken none, and a backlog of those would be most of the sort.
+          UNION SELECT * FROM later AS l WHERE l.is_sent) AS e
 )
 -- Where none of them was tried, a backlog begins.
 SELECT (SELECT count(l.first_tried_at) = 0 OR count(*) < $3::bigint FROM later AS l) AS "ended!",
