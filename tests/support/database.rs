@@ -19,6 +19,10 @@ const AS_NEW: &str = "UPDATE outbox_identity SET source = DEFAULT, location = DE
 const EMPTY_AUDIT_LOG: &str = "BEGIN; SET LOCAL session_replication_role = replica; \
                                TRUNCATE outbox_audit RESTART IDENTITY; COMMIT";
 
+/// The migrations leave dead rows in the catalog, which every clone would have to read and clean up.
+const CATALOG_TABLES: &str = "SELECT string_agg(oid::regclass::text, ', ') FROM pg_class \
+                              WHERE relnamespace = 'pg_catalog'::regnamespace AND relkind = 'r' AND NOT relisshared";
+
 thread_local! {
     /// Each test has a thread of its own.
     static URLS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
@@ -199,10 +203,18 @@ async fn template(admin_url: &str, has_inbox: bool) -> String {
             sqlx::raw_sql(EMPTY_AUDIT_LOG).execute(inbox.pool()).await.unwrap();
             inbox.pool().close().await;
         }
+        vacuum_catalog(&with_database(admin_url, &name)).await;
         execute(&mut admin, format!("ALTER DATABASE {name} IS_TEMPLATE true")).await;
     }
     admin.close().await.unwrap();
     name
+}
+
+async fn vacuum_catalog(url: &str) {
+    let mut connection = PgConnection::connect(url).await.unwrap();
+    let tables: String = sqlx::query_scalar(CATALOG_TABLES).fetch_one(&mut connection).await.unwrap();
+    execute(&mut connection, format!("VACUUM (FREEZE, ANALYZE) {tables}")).await;
+    connection.close().await.unwrap();
 }
 
 async fn connect_as_admin(url: &str) -> PgConnection {
