@@ -94,7 +94,8 @@ async fn messages_within_the_limits_pass_and_are_sent() {
 
 #[tokio::test]
 async fn a_refused_upgrade_leaves_each_release_its_schema() {
-    for released in RELEASED {
+    // A later release has the lower limits already.
+    for released in RELEASED.into_iter().filter(|released| *released < 53) {
         let (database, store) = outbox_at(Postgres::Latest, released).await;
         run(&store, &with_headers("Seven", &headers(7, &[]), true)).await;
 
