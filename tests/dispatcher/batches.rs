@@ -1,4 +1,6 @@
 //! A webhook that announces batches.
+//!
+//! A batch of three forms only while a response takes under 50 ms, so the tests that need one run alone.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -76,6 +78,7 @@ fn singly(ids: impl IntoIterator<Item = i64>) -> Vec<Vec<i64>> {
 // P2
 #[tokio::test]
 async fn runs_follow_the_announcement_in_order() {
+    test_support::run_alone();
     let requests = Delivery::start(Format::CloudEvents, applied).await.finish().await;
     let requests: Vec<_> = requests.iter().map(ids).collect();
     assert_eq!(requests.concat(), (1..=MESSAGES).collect::<Vec<_>>());
@@ -94,6 +97,7 @@ async fn other_handlers_get_single_messages() {
 // P3
 #[tokio::test]
 async fn a_failure_in_a_run_gates_only_its_message() {
+    test_support::run_alone();
     let culprit = Arc::new(Mutex::new(None));
     let chosen = Arc::clone(&culprit);
     let script = move |ids: &[i64]| match (ids, &mut *chosen.lock().unwrap()) {
@@ -123,12 +127,14 @@ fn rejection() -> Value {
 
 #[tokio::test]
 async fn a_failure_caused_by_sharing_is_no_gate() {
+    test_support::run_alone();
     let (batch, later) = Delivery::after_one(|ids| results(ids, |place| json!((place == 1).then(rejection)))).await;
     assert_eq!(later[..2], singly(batch[0]..=batch[1]));
 }
 
 #[tokio::test]
 async fn unstarted_messages_are_sent_next() {
+    test_support::run_alone();
     let only_first = |ids: &[i64]| results(ids, |place| json!((place == 0).then(|| json!({ "status": 204 }))));
     let (batch, later) = Delivery::after_one(only_first).await;
     assert_eq!(later.concat(), (batch[1]..=MESSAGES).collect::<Vec<_>>());
@@ -137,6 +143,7 @@ async fn unstarted_messages_are_sent_next() {
 // P1, P7
 #[tokio::test]
 async fn a_response_without_results_acknowledges_nothing() {
+    test_support::run_alone();
     let replies: [fn(&[i64]) -> Reply; 5] = [
         |_| announcing(204),
         |_| announcing(200).body("<h1>Sign in</h1>"),
@@ -153,6 +160,7 @@ async fn a_response_without_results_acknowledges_nothing() {
 
 #[tokio::test]
 async fn throttling_leaves_batches_on() {
+    test_support::run_alone();
     let replies: [fn() -> Reply; 2] = [|| Reply::status(429), || Reply::status(503).header("retry-after", "0")];
     for reply in replies {
         let mut throttled = 0;
@@ -167,6 +175,7 @@ async fn throttling_leaves_batches_on() {
 
 #[tokio::test]
 async fn a_lost_response_is_retried_singly() {
+    test_support::run_alone();
     let replies: [fn(&[i64]) -> Reply; 2] = [|_| Reply::disconnect(), |_| Reply::status(504)];
     for reply in replies {
         let (batch, later) = Delivery::after_one(reply).await;
@@ -176,6 +185,7 @@ async fn a_lost_response_is_retried_singly() {
 
 #[tokio::test]
 async fn batches_end_if_each_is_dropped_or_refused() {
+    test_support::run_alone();
     let replies: [fn() -> Reply; 3] = [Reply::disconnect, || Reply::status(415), || announcing(204)];
     for reply in replies {
         let script = move |ids: &[i64]| if ids.len() > 1 { reply() } else { applied(ids) };

@@ -55,6 +55,8 @@ async fn delivery_continues_after_the_database_failed_over_to_its_standby() {
 #[tokio::test]
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn delivery_continues_after_the_link_to_the_database_lost_everything_for_ten_seconds() {
+    // The load continues while it works off the backlog, which takes a debug build most of a core.
+    test_support::run_alone();
     let Some(database) = Database::start().await else { return };
     let link = Link::new(Ipv4Addr::LOCALHOST, database.port()).await;
     let url = database::url(link.address.port());

@@ -1,7 +1,7 @@
 //! The idempotency key changes only when an operator retries a gate or replaces a message.
 
 use ordered_outbox::operator::Action;
-use test_support::replacement;
+use test_support::{execute, replacement};
 
 use super::Scene;
 
@@ -40,7 +40,11 @@ async fn ending_a_backoff_keeps_the_key() {
     scene.add(1, 500).await;
     let running = scene.start();
     scene.until(1, "last_error IS NOT NULL").await;
+    running.stop().await;
+    execute(&scene.store, "UPDATE outbox SET available_at = now() + interval '1 hour'").await;
+
     Action::retry("ann", None).apply(&scene.store, 1).await.unwrap();
+    let running = scene.start();
     scene.more_requests(2).await;
     running.stop().await;
     assert_eq!(keys(&scene, 1), ["shop-1"]);
