@@ -119,6 +119,11 @@ test: prerequisites ## Test the engine on PostgreSQL 18 and LocalStack; also on 
 	@localstack/up $(if $(ALSO_OLDEST),--with-postgres15) --without-fsync
 	@$(WITH_TEST_SERVICES) .ci/test
 
+.PHONY: test-slow
+test-slow: prerequisites ## Run the tests in tests/slow.txt, on the build of `make test` [POSTGRES=15]
+	@localstack/up $(if $(ALSO_OLDEST),--with-postgres15) --without-fsync
+	@$(WITH_TEST_SERVICES) .ci/test --slow
+
 .PHONY: test-all
 test-all: ALSO_OLDEST := $(or $(CI),$(ALSO_OLDEST))
 test-all: prerequisites ## Also test Kafka, the console, upgrades, alerts and the chart; needs `make tools` [POSTGRES=15]
