@@ -1,8 +1,8 @@
 //! Decides which lanes to extend and by how much, so that none waits for the database.
 //!
 //! `extend.sql` applies the head rule and the holds, but ignores the lane's own messages. A lane gets
-//! enough messages for 600 ms at the measured round trip, up to the run length. All extended lanes
-//! share two batches.
+//! enough messages for 600 ms at the measured round trip, up to the run length. In a dispatcher whose
+//! functions share transactions, it gets up to four runs. All extended lanes share two batches.
 //!
 //! Extensions alternate with claims, so that new heads do not wait for hot aggregates. A handler's
 //! lanes are not extended if their claim had enough heads to fill its request slots.
