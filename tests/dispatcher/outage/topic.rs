@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use ordered_outbox::Dispatcher;
 use ordered_outbox::publisher::SnsPublisher;
 use ordered_outbox::publisher::sns::Routes;
+use ordered_outbox::{Dispatcher, DispatcherConfig};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Outbox, quick};
 use test_support::sqs::{Entry, EntryFault, Fault, Loss};
-use test_support::{eventually_within, expire_leases};
+use test_support::{eventually_within, execute, expire_leases};
 
 const QUEUES: [&str; 3] = ["billing.fifo", "search.fifo", "shipping.fifo"];
 
@@ -62,8 +62,8 @@ async fn behind_a_topic_each_queue_gets_every_message_once_and_in_order_whatever
 
     let (mut dispatchers, endpoint) = (Vec::new(), outbox.sqs.endpoint());
     let stop = CancellationToken::new();
-    for _ in 0..3 {
-        let (routes, config) = (Routes::All(topic.clone()), quick());
+    for owner in ["lost", "second", "third"] {
+        let (routes, config) = (Routes::All(topic.clone()), DispatcherConfig { owner: owner.to_owned(), ..quick() });
         let publisher = SnsPublisher::connect_at(&endpoint, routes, "test", config.publish_timeout);
         let dispatcher = Dispatcher::new(outbox.store.clone(), publisher.await.unwrap(), config).unwrap();
         dispatchers.push(tokio::spawn(dispatcher.run(stop.clone())));
@@ -72,7 +72,14 @@ async fn behind_a_topic_each_queue_gets_every_message_once_and_in_order_whatever
     eventually_within(limit, "a third is accepted", || async { outbox.sqs.accepted().len() > count / 3 }).await;
     dispatchers.remove(0).abort();
     expire_leases(&outbox.store).await;
-    eventually_within(limit, "all done", || outbox.all_done()).await;
+    eventually_within(limit, "all done", || async {
+        // A claim that was sent just before the abort still commits, with a lease that outlasts this wait.
+        let late_claims = "UPDATE outbox SET lease_until = now() \
+                           WHERE status = 'processing' AND lease_owner LIKE 'lost%' AND lease_until > now()";
+        execute(&outbox.store, late_claims).await;
+        outbox.all_done().await
+    })
+    .await;
     stop.cancel();
     for dispatcher in dispatchers {
         dispatcher.await.unwrap().unwrap();
