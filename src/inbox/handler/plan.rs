@@ -145,6 +145,15 @@ mod tests {
     }
 
     #[test]
+    fn an_event_without_company_makes_no_group() {
+        let set = Arc::default();
+
+        let plan = Plan::new([("a", Some(&set)), ("b", None)].into_iter());
+
+        assert!(matches!(plan.next(), Some(Step::Alone(0))));
+    }
+
+    #[test]
     fn a_long_run_is_divided_in_order() {
         let set = Arc::default();
 

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::TryStreamExt as _;
 use ordered_outbox::NewMessage;
 use ordered_outbox::service::{Event, Functions, HandlerError, Outbox, Service};
 use sqlx::{Connection as _, Executor as _, PgTransaction};
@@ -46,6 +47,12 @@ impl Calls {
             "swallow" => drop(tx.execute("SELECT 1 / 0").await),
             "rollback" => _ = tx.execute("ROLLBACK").await?,
             "rollback-and-fail" => return Err(format!("{:?}", tx.execute("ROLLBACK").await).into()),
+            "rollback-and-cancel" => roll_back_and_leave_an_error(tx).await?,
+            "rollback-cancel-and-fail" => {
+                roll_back_and_leave_an_error(tx).await?;
+                return Err("an error".into());
+            }
+            "locked" => _ = tx.execute("DO 'BEGIN RAISE lock_not_available; END'").await?,
             "commit" => _ = tx.execute("COMMIT").await?,
             "reset-and-commit" => _ = tx.execute("CLOSE ALL; RESET ALL; COMMIT").await?,
             "drop-role-and-commit" => _ = tx.execute("SET LOCAL ROLE pg_signal_backend; COMMIT").await?,
@@ -79,6 +86,11 @@ impl Calls {
         }
         Ok(())
     }
+}
+
+/// Reads only the first response, so that the next statement on this connection meets the error.
+async fn roll_back_and_leave_an_error(tx: &mut PgTransaction<'_>) -> sqlx::Result<()> {
+    tx.fetch_many("ROLLBACK; SELECT 1 / 0").try_next().await.map(drop)
 }
 
 /// For a test whose clock stands still.

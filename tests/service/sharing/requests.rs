@@ -161,7 +161,8 @@ async fn after_a_timeout_nothing_runs_again() {
 // P10
 #[tokio::test]
 async fn a_function_that_loses_the_transaction_is_not_called_again_and_nothing_follows_it() {
-    for mistake in ["rollback", "rollback-and-fail", "commit", "reset-and-commit", "drop-role-and-commit"] {
+    let rollbacks = ["rollback", "rollback-and-fail", "rollback-and-cancel", "rollback-cancel-and-fail"];
+    for mistake in rollbacks.into_iter().chain(["commit", "reset-and-commit", "drop-role-and-commit"]) {
         let (shop, culprit) = (Shop::new().await, &*format!("a2 {mistake}"));
 
         assert_eq!(shop.request(&["a1", culprit, "b1"]).await, ["rolled back", "ended", "withheld"]);
@@ -211,6 +212,7 @@ async fn after_a_failed_commit_each_event_goes_alone() {
     let outcomes = shop.request(&["a1", "a2", "b1 defer-violation", "c1"]).await;
 
     assert_eq!(outcomes, ["applied", "applied", "backoff", "rolled back"]);
+    assert_eq!(shop.calls.made(), ["a1", "a2", "b1 defer-violation", "c1", "a1", "a2", "b1 defer-violation"]);
     assert_eq!(shop.transactions().await, ["a1", "a2"]);
     assert_eq!(shop.calls.failed(), ["b1 defer-violation"]);
 }
@@ -254,6 +256,43 @@ async fn a_slow_function_ends_its_group_which_takes_the_later_records_back() {
     assert_eq!(shop.recorded_in("outbox_applied").await, ["a1 slow", "b0", "d0"]);
     assert_eq!(shop.recorded_in("outbox_applied_last").await, ["a1 slow", "b0", "d0"]);
     assert_eq!(shop.publish(&messages[1..]).await, ["applied"; 4]);
+}
+
+// P11
+#[tokio::test]
+async fn a_deferred_trigger_does_not_enqueue_under_the_cause_of_an_event_that_was_taken_back() {
+    let shop = Shop::new().await;
+    shop.app
+        .sql(
+            "CREATE FUNCTION announce() RETURNS trigger LANGUAGE plpgsql
+             AS $$ BEGIN PERFORM outbox_enqueue('notice', 'n', 'Booked', '1'); RETURN NULL; END $$;
+             CREATE CONSTRAINT TRIGGER announce AFTER INSERT ON entries INITIALLY DEFERRED
+             FOR EACH ROW EXECUTE FUNCTION announce()",
+        )
+        .await;
+
+    assert_eq!(shop.request(&["a1 slow", "b1"]).await, ["applied", "withheld"]);
+
+    let causes = "SELECT count(producer_id) || ' of ' || count(*) FROM outbox
+                  LEFT JOIN outbox_cause ON message_id = id WHERE aggregate_type = 'notice'";
+    assert_eq!(shop.app.texts(causes).await, ["0 of 1"]);
+}
+
+/// A failover can take a change back that the claimed message still has. A group would record the row's key instead.
+// P10
+#[tokio::test]
+async fn a_message_with_another_key_than_its_first_joins_no_group() {
+    let changes: [fn(&mut Message); 2] = [|message| message.revision = 1, |message| message.key_id = Some(999)];
+    for change in changes {
+        let shop = Shop::new().await;
+        let mut messages = shop.claim(&["a1", "b1", "c1"]).await;
+        change(&mut messages[2]);
+
+        shop.publish(&messages).await;
+
+        assert_eq!(shop.transactions().await[0], "a1,b1");
+        tokio::time::resume();
+    }
 }
 
 // P10
@@ -324,4 +363,15 @@ async fn sharing_pauses_if_even_one_group_at_a_time_fails_where_single_events_su
     shop.request(&["d1", "d2"]).await;
 
     assert_eq!(shop.transactions().await[4..], ["c1", "c2", "d1,d2"]);
+}
+
+#[tokio::test]
+async fn sharing_pauses_after_two_lock_conflicts_whatever_becomes_of_their_culprits() {
+    let shop = Shop::new().await;
+    shop.request(&["a1", "a2 locked"]).await;
+    shop.request(&["b1", "b2 locked"]).await;
+
+    shop.request(&["c1", "c2"]).await;
+
+    assert_eq!(shop.transactions().await, ["a1", "b1", "c1", "c2"]);
 }
