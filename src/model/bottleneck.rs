@@ -59,7 +59,7 @@ impl DecreaseCause {
             Self::Latency => "all requests took longer than usual",
             Self::Timeouts => "requests timed out",
             Self::Unavailable => "more than a quarter of the responses were 503",
-            Self::NoConnection => "the handler's pool was full, so it got no database connection",
+            Self::NoConnection => "the handler's pool was full, or could not connect to the database",
             Self::Throttled => "the handler responded with 429",
             Self::Other => "the handler seemed overloaded",
         }

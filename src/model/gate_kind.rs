@@ -154,7 +154,7 @@ const TRANSACTION_ENDED: Guidance = Guidance {
     guards_promise: true,
     meaning: "A Rust function's transaction was rolled back while the function was running. Its earlier writes are \
               gone, and some of its later writes may have committed without a record.",
-    check: "Look in your data for each of the function's writes and messages. Remove its `ROLLBACK`, and never \
+    check: "Look in your data for each of the function's writes and messages. Remove its `ROLLBACK` or `COMMIT`, and never \
             cancel `tx.begin()`, as a timeout around it does.",
     retry: "A retry needs `--override TransactionEnded`. It calls the function again, which repeats any write \
             that has committed.",

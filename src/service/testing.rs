@@ -196,11 +196,18 @@ impl Test {
         let set_of = |message: &NewMessage| sets.get(message.aggregate_type.as_str())?.get(message.event_type.as_str());
 
         for message in messages {
+            assert!(
+                set_of(message).is_some(),
+                "{} shares no transaction: give it a function that is not remote, in a `Functions` with \
+                 `share_transactions`",
+                message.event_type
+            );
+
             let is_same_set = set_of(first).zip(set_of(message)).is_some_and(|(one, other)| Arc::ptr_eq(one, other));
             assert!(
                 is_same_set && self.schema_of(message) == self.schema_of(first),
-                "{} never shares a transaction with {}: give both a function in one `Functions` with \
-                 `share_transactions`, which must not be remote, and let both be received or both be the service's own",
+                "{} never shares a transaction with {}: put both functions into one `Functions`, and let both events \
+                 be received or both be the service's own",
                 message.event_type,
                 first.event_type
             );

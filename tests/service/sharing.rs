@@ -85,7 +85,7 @@ async fn the_helper_returns_the_first_error_of_a_group_and_applies_nothing() {
 }
 
 #[tokio::test]
-#[should_panic(expected = "Step never shares a transaction with Step")]
+#[should_panic(expected = "Step shares no transaction")]
 async fn the_helper_makes_no_group_that_production_would_not() {
     let app = App::new().await;
     let functions = Functions::new(Calls::default()).on(STEP, Calls::act);

@@ -177,7 +177,7 @@ BEGIN
         (65, 'fill typed state', '6ffab7ec2c69dd620bfc5e88b3a9733a1ae61645e45b2c2485a568a05e4640edda4f994a23a91d29ca311ceba401c850'),
         (66, 'read typed state', 'a57d46bb5f3d03f59dbb1ed87d1c8c076095e038a7bcbb6e1139a4b1ba84ecfee289919ea83500946c4b18380179b621'),
         (67, 'runs', 'ee789b596d864ba016d057a395e2e9cc3a3614fb8d78452c3766c50304329c6a065dfe314eaece7970ae11594704c8c7'),
-        (68, 'waits in doubt', '0f2708113c68d445e316ace03b3423aaeb5e57f4fa4350a8736a6d011af1a59ae47d9422dd6f94e073f1288f5e2bcb17')
+        (68, 'waits in doubt', 'b8cd088db574073ce0c711b7233b9cbfb5017088208edc7b59cfa9f31f722c2a25ccf954a3216b84ab163cbb1a1f6e28')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -21115,7 +21115,7 @@ END
 $$;
 $outbox_sql$),
 
-(68, 'waits in doubt', '0f2708113c68d445e316ace03b3423aaeb5e57f4fa4350a8736a6d011af1a59ae47d9422dd6f94e073f1288f5e2bcb17',
+(68, 'waits in doubt', 'b8cd088db574073ce0c711b7233b9cbfb5017088208edc7b59cfa9f31f722c2a25ccf954a3216b84ab163cbb1a1f6e28',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 68;',
 $outbox_sql$-- An inbox waits where a link leaves it in doubt, and a purge keeps what a schedule needs. It rewrites no table.
 
@@ -21475,8 +21475,8 @@ COMMENT ON FUNCTION outbox_apply_take_back IS
 CREATE OR REPLACE FUNCTION outbox_protect_group() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF pg_catalog.current_setting('outbox.group', true) IS DISTINCT FROM 'complete' THEN
-        RAISE EXCEPTION 'message % has begun this shared transaction, which no function may end: remove the COMMIT',
-            NEW.message_id USING ERRCODE = 'object_not_in_prerequisite_state';
+        RAISE EXCEPTION 'a function must not commit a transaction that it shares with other events'
+            USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     RETURN NULL;
 END

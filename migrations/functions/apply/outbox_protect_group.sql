@@ -7,8 +7,8 @@
 CREATE OR REPLACE FUNCTION outbox_protect_group() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF pg_catalog.current_setting('outbox.group', true) IS DISTINCT FROM 'complete' THEN
-        RAISE EXCEPTION 'message % has begun this shared transaction, which no function may end: remove the COMMIT',
-            NEW.message_id USING ERRCODE = 'object_not_in_prerequisite_state';
+        RAISE EXCEPTION 'a function must not commit a transaction that it shares with other events'
+            USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     RETURN NULL;
 END

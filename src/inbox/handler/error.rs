@@ -81,7 +81,10 @@ enum Symptom {
 
 /// The cause of a [`HandlerError::transaction_ended`]. Its source is the function's own error, if it had one.
 #[derive(Debug, thiserror::Error)]
-#[error("a ROLLBACK ended the function's transaction, as sqlx sends one if `begin` is cancelled")]
+#[error(
+    "the function's transaction has ended: remove its ROLLBACK or COMMIT, and never cancel `begin`, after which sqlx \
+     sends a ROLLBACK"
+)]
 struct TransactionEnded(#[source] Option<BoxedError>);
 
 /// What becomes of a message after a [`HandlerError`].
