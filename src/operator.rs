@@ -35,7 +35,7 @@ mod view;
 mod wait;
 
 pub(crate) use hold::{has_messages, holds, holds_from, stored_aggregates};
-#[cfg(feature = "console")]
+#[cfg(feature = "cli")]
 pub(crate) use obstacle::may_have_arrived;
 pub(crate) use recover::recover;
 pub(crate) use resolution::{can_skip, replaced_contents};
