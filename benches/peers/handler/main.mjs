@@ -38,7 +38,7 @@ const LIMITS = {
   'sqs-backlog, 400 bytes, sqs: rate / by-hand': { target: 0.55, recorded: 0.53 },
   'sqs-live, 400 bytes, sqs: median latency / by-hand': { target: 1.2, recorded: 1.46 },
   'sqs-live, 400 bytes, sqs: CPU of PostgreSQL / by-hand': { target: 2.9 },
-  'backlog, rust, stored-once with sharing: rate / graphile': { target: 2, recorded: 1.07 },
+  'backlog, rust, stored-once with sharing: rate / graphile': { target: 2, recorded: 1.5 },
   'hot, rust, stored-once with sharing: rate / stored-once': { target: 5 },
   'sqs-backlog, 400 bytes, sqs with sharing: rate / by-hand': { target: 1.3, recorded: 1.01 },
   'sqs-hot, 400 bytes, sqs with sharing: rate / by-hand': { target: 3, recorded: 1.98 },
