@@ -8,7 +8,7 @@ use ordered_outbox::service::{FailureKind, Functions, Service};
 use test_support::eventually;
 
 use self::fixture::{Calls, event, sharing};
-use crate::fixture::{App, STEP, assert_has, refusal, start};
+use crate::fixture::{App, BILLED, STEP, assert_has, refusal, start};
 
 async fn statuses(app: &App) -> Vec<String> {
     app.texts("SELECT status || ' ' || count(*) FROM outbox GROUP BY status ORDER BY status").await
@@ -92,4 +92,14 @@ async fn the_helper_makes_no_group_that_production_would_not() {
     let test = Service::new("shop", app.pool.clone()).functions(functions).handle_own("order").test().await.unwrap();
 
     let _panics = test.deliver_together(["a1", "b1"].map(event)).await;
+}
+
+#[tokio::test]
+#[should_panic(expected = "Billed never shares a transaction with Step")]
+async fn the_helper_makes_no_group_of_two_sets() {
+    let app = App::new().await;
+    let billing = Functions::new(Calls::default()).share_transactions().on(BILLED, Calls::act);
+    let test = sharing(&app, &Calls::default()).functions(billing).inbox_schema("ledger").test().await.unwrap();
+
+    let _panics = test.deliver_together([event("a1"), BILLED.message("b", &"b1".to_owned()).unwrap()]).await;
 }
